@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use meridian_catalog::advisory::{AdvisoryLock, Holder, LockOwner, LockRequest, encode_lease};
 use meridian_keys::{AdvisoryId, AdvisoryKey, DescriptorId, SystemKey};
-use meridian_kv_api::{Kv, KvError, KvWrite, ReadWriteOptions, RetryReason};
+use meridian_kv_api::{Kv, KvError, KvWrite, Locking, ReadWriteOptions, RetryReason};
 use meridian_types::{Key, NodeId, Timestamp};
 
 use super::{TextSink, World, run_block};
@@ -322,4 +322,21 @@ async fn the_locks_of_a_dead_node_are_free_and_not_before() {
     assert!(!does(&mut s, "pg_try_advisory_lock(9)").await, "its lease is not over");
     run(&mut s, "select pg_advisory_lock(9)").await;
     assert!(world.kv.now().unwrap().latest() > end, "it was waited for");
+}
+
+#[tokio::test]
+async fn a_release_that_is_cut_short_is_finished_by_the_node() {
+    let world = World::new().await;
+    let (mut a, mut b) = (world.session().await, world.session().await);
+    // This lock keeps the node's lease, whose end would free the others too.
+    run(&mut b, "select pg_advisory_lock(0)").await;
+    run(&mut a, "select pg_advisory_lock(g) from generate_series(1, 100) g").await;
+    let rival = world.kv.begin(ReadWriteOptions::default());
+    let row = SystemKey::AdvisoryLock(lock_named(&world, 50).await).encode();
+    rival.get(row, Locking::EXCLUSIVE).await.unwrap();
+    assert!(tokio::time::timeout(Duration::from_millis(50), a.terminate()).await.is_err());
+    drop(a);
+    rival.rollback().await;
+    world.factory.services().locks.tend().await;
+    assert_eq!(shown(&mut b).await.matches("ExclusiveLock").count(), 1);
 }

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use bytes::Bytes;
+use futures::future::join_all;
 use meridian_catalog::CatalogCache;
 use meridian_catalog::advisory::{
     AdvisoryLock, Holder, LockOwner, LockRequest, UnreadableLock, decode_lease, encode_lease, must_give_up,
@@ -29,6 +30,9 @@ const EXTEND: std::time::Duration = std::time::Duration::from_secs(1);
 /// How long a statement waits for its request to be withdrawn. After that the node does it.
 pub(super) const WITHDRAW: std::time::Duration = std::time::Duration::from_secs(2);
 
+/// So many requests are withdrawn side by side.
+const WITHDRAWN_AT_ONCE: usize = 32;
+
 /// An incarnation of this node as a holder of locks.
 pub(super) struct Incarnation {
     pub(super) holder: Holder,
@@ -44,6 +48,20 @@ impl Incarnation {
 
 /// A request that nobody waits for any more.
 pub(super) type Left = (AdvisoryKey, LockRequest);
+
+/// Requests that are yet to be withdrawn. A session may be ended in the middle of that, and the node then does the rest.
+struct Withdrawal<'a> {
+    locks: &'a NodeLocks,
+    left: Vec<Left>,
+}
+
+impl Drop for Withdrawal<'_> {
+    fn drop(&mut self) {
+        if !self.left.is_empty() {
+            self.locks.left.lock().append(&mut self.left);
+        }
+    }
+}
 
 /// What the sessions of a node share.
 pub struct NodeLocks {
@@ -262,11 +280,18 @@ impl NodeLocks {
         Ok(self.change(&key, Some(until), change).await?.0)
     }
 
-    async fn withdraw(&self, key: AdvisoryKey, request: &LockRequest) -> Result<(), KvError> {
-        let key = SystemKey::AdvisoryLock(key).encode();
-        self.change(&key, None, |lock| lock.withdraw(request)).await?;
-        self.given_up.notify_waiters();
-        Ok(())
+    /// Withdraws a request, or else leaves it to the node.
+    async fn withdraw(&self, (key, request): Left) {
+        let stored = SystemKey::AdvisoryLock(key).encode();
+        let withdrawing = self.change(&stored, None, |lock| lock.withdraw(&request));
+        match tokio::time::timeout(WITHDRAW, withdrawing).await {
+            Ok(Ok(_)) => self.given_up.notify_waiters(),
+            Ok(Err(error)) => {
+                tracing::debug!(%error, "an advisory lock is given up later");
+                self.leave((key, request));
+            }
+            Err(_) => self.leave((key, request)),
+        }
     }
 
     /// Gives requests up; what can't be told to the store soon is told later. Across regions it returns at once, and
@@ -275,15 +300,15 @@ impl NodeLocks {
         if !left.is_empty() && self.is_far() {
             return self.release_later(left, doubt);
         }
-        for (key, request) in left {
-            match tokio::time::timeout(WITHDRAW, self.withdraw(key, &request)).await {
-                Ok(Ok(())) => {}
-                Ok(Err(error)) => {
-                    tracing::debug!(%error, "an advisory lock is given up later");
-                    self.leave((key, request));
-                }
-                Err(_) => self.leave((key, request)),
+        let mut rest = Withdrawal { locks: self, left };
+        while !rest.left.is_empty() {
+            let later = rest.left.len().saturating_sub(WITHDRAWN_AT_ONCE);
+            let mut withdrawals = Vec::new();
+            for left in &rest.left[later..] {
+                withdrawals.push(self.withdraw(*left));
             }
+            join_all(withdrawals).await;
+            rest.left.truncate(later);
         }
     }
 
@@ -327,7 +352,6 @@ impl NodeLocks {
             let _ = self.set_lease(lease_key(&current.holder), None, |_| None).await;
             return;
         }
-        // A lease must not wait for what takes long.
         let extend = async {
             if let Some(current) = &current
                 && let Err(error) = self.extend(current).await
@@ -335,7 +359,9 @@ impl NodeLocks {
                 tracing::debug!(%error, "the lease of advisory locks could not be extended");
             }
         };
-        tokio::join!(extend, self.give_up(left, Timestamp::ZERO));
+        // The next extension must not wait for thousands of releases. Their rest is left for the next round.
+        let releases = tokio::time::timeout(WITHDRAW, self.give_up(left, Timestamp::ZERO));
+        let ((), _in_time) = tokio::join!(extend, releases);
     }
 
     async fn extend(&self, incarnation: &Incarnation) -> Result<(), KvError> {
