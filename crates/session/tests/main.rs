@@ -53,6 +53,7 @@ mod modes;
 mod nearest;
 mod newer_statements;
 mod newer_values;
+mod notifications;
 mod old_texts;
 mod owners;
 mod parent_flags;

@@ -88,6 +88,8 @@ pub struct Feed {
     /// The database's lanes, of which there may be none.
     pub merged: Merged,
     lease_end: AtomicU64,
+    /// The first number that the queue keeps for the node.
+    reported: AtomicU64,
     recent: Mutex<Recent>,
     /// Makes readings serial.
     reading: tokio::sync::Mutex<()>,
@@ -130,6 +132,7 @@ impl Feed {
             holder,
             merged: Merged::new(DatabaseId(database.get() as u32), holder.start),
             lease_end: AtomicU64::new(lease_end.as_nanos()),
+            reported: AtomicU64::new(next),
             recent: Mutex::new(Recent {
                 first: next,
                 all: VecDeque::new(),
@@ -148,6 +151,18 @@ impl Feed {
 
     pub(super) fn set_lease_end(&self, end: Timestamp) {
         self.lease_end.fetch_max(end.as_nanos(), Ordering::AcqRel);
+    }
+
+    pub(super) fn set_reported(&self, read: u64) {
+        self.reported.fetch_max(read, Ordering::AcqRel);
+    }
+
+    /// `true` if the queue keeps at least `count` notifications that all sessions have read.
+    pub(super) fn has_unreported(&self, count: u64) -> bool {
+        let least = self.reported.load(Ordering::Acquire) + count;
+        // The first comparison spares most calls a look at every session.
+        let end = self.recent.lock().end();
+        end >= least && self.read_by_all().is_none_or(|read| read >= least)
     }
 
     pub(super) fn set_listener(&self, channel: &str, session: u64, place: Option<&Arc<Place>>) {

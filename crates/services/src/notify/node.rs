@@ -8,7 +8,7 @@ use futures::future::join_all;
 use futures::stream::FuturesUnordered;
 use meridian_catalog::CatalogCache;
 use meridian_catalog::advisory::Holder;
-use meridian_catalog::notify::{Notification, Queue};
+use meridian_catalog::notify::{Notification, QUEUE_MAX, Queue};
 use meridian_datum::SqlError;
 use meridian_exec::{CancelHandle, queue_is_full, sql_error};
 use meridian_keys::{DescriptorId, SystemKey};
@@ -30,6 +30,9 @@ use crate::node::Services;
 const LEASE: Duration = Duration::from_secs(30);
 /// How often the lease is extended, and what was read is deleted.
 const EXTEND: std::time::Duration = std::time::Duration::from_secs(5);
+/// A node that has read so many notifications says so at once, because they count as waiting until then.
+const REPORT_AFTER: u64 = QUEUE_MAX / 10;
+
 /// How often a node that listens looks into the queue without a hint: a hint may be lost.
 const LOOK: std::time::Duration = std::time::Duration::from_secs(1);
 /// How long another node may take to hear of a hint.
@@ -68,6 +71,11 @@ pub struct NodeNotifications {
     is_told: Notify,
     /// A feed has begun.
     has_feeds: Notify,
+    /// A feed has reached [`REPORT_AFTER`].
+    has_unreported: Notify,
+    /// Databases whose queues had more to delete than one transaction takes.
+    untrimmed: Mutex<BTreeSet<DescriptorId>>,
+    has_untrimmed: Notify,
 }
 
 /// Why notifications were not appended.
@@ -121,6 +129,9 @@ impl NodeNotifications {
             has_hints: Notify::new(),
             is_told: Notify::new(),
             has_feeds: Notify::new(),
+            has_unreported: Notify::new(),
+            untrimmed: Mutex::default(),
+            has_untrimmed: Notify::new(),
         })
     }
 
@@ -286,16 +297,34 @@ impl NodeNotifications {
             let entry = |number| SystemKey::Notification { database, number }.encode();
             let read = queue.release(RELEASE.get()).map(|number| KvWrite { key: entry(number), value: None });
             let mut writes: Vec<KvWrite> = read.collect();
-            if writes.len() as u64 >= RELEASE.get() {
+            let has_more = writes.len() as u64 >= RELEASE.get();
+            if has_more {
                 RELEASE.note_crossing();
             }
             writes.push(KvWrite { key: key.clone(), value: Some(queue.encode()) });
             txn.write(writes).await?;
             until.into_iter().for_each(|until| txn.limit_commit_timestamp(until));
             txn.commit().await?;
+            if has_more {
+                self.untrimmed.lock().insert(database);
+                self.has_untrimmed.notify_one();
+            }
             Ok(result)
         })
         .await
+    }
+
+    /// Goes on deleting the notifications that all listeners have read. No lease waits for that.
+    async fn trim_queues(&self) {
+        loop {
+            self.has_untrimmed.notified().await;
+            let databases = std::mem::take(&mut *self.untrimmed.lock());
+            for database in databases {
+                if let Err(error) = self.change(database, |_| ((), None)).await {
+                    tracing::debug!(%error, "old notifications are deleted later");
+                }
+            }
+        }
     }
 
     async fn queue(&self, database: DescriptorId) -> Result<Queue, KvError> {
@@ -354,6 +383,8 @@ impl NodeNotifications {
             for feed in &feeds {
                 if let Err(error) = feed.read(&*self.kv).await {
                     tracing::debug!(%error, "notifications are read later");
+                } else if feed.has_unreported(REPORT_AFTER) {
+                    self.has_unreported.notify_one();
                 }
             }
             if feeds.is_empty() {
@@ -398,7 +429,7 @@ impl NodeNotifications {
             if feeds.is_empty() {
                 self.has_feeds.notified().await;
             }
-            tokio::time::sleep(EXTEND).await;
+            let _is_due = tokio::time::timeout(EXTEND, self.has_unreported.notified()).await;
             for feed in self.feeds() {
                 let _serial = self.begin.lock().await;
                 let is_over = match self.keep_place(&feed).await {
@@ -431,6 +462,7 @@ impl NodeNotifications {
         let is_kept = self.change(feed.database, keep).await?;
         if is_kept {
             feed.set_lease_end(end);
+            feed.set_reported(read.unwrap_or_default());
         }
         Ok(is_kept)
     }
@@ -449,6 +481,7 @@ impl Services {
             () = notifications.lanes.trim(&*notifications.kv) => {}
             () = notifications.send_hints() => {}
             () = notifications.keep_places() => {}
+            () = notifications.trim_queues() => {}
         }
     }
 }

@@ -1,0 +1,37 @@
+//! The queue of notifications keeps up with its listeners.
+
+use std::time::Duration;
+
+use meridian_keys::{DescriptorId, SystemKey};
+use meridian_kv_api::{Kv, Locking, ReadBound, ReadOnlyOptions, ScanRequest};
+
+use super::{World, run_block};
+
+#[tokio::test(start_paused = true)]
+async fn a_burst_that_was_read_soon_leaves_the_queue() {
+    let world = World::new().await;
+    let services = world.factory.services().clone();
+    let database = services.catalog.latest().database("defaultdb").unwrap().id;
+    let delivery = tokio::spawn(services.deliver_notifications(std::future::pending()));
+    let (mut listener, mut sender) = (world.session().await, world.session().await);
+    assert_eq!(run_block(&mut listener, "listen c").await, "LISTEN\n");
+    let out =
+        run_block(&mut sender, "select count(pg_notify('c', g::text)) from generate_series(1, 10000) g")
+            .await;
+    assert!(!out.contains("ERROR"), "{out}");
+    let mut heard = 0;
+    while heard < 10_000 {
+        listener.notified().await;
+        heard += listener.notifications().await.len();
+    }
+    // A lease is extended only after five seconds.
+    tokio::time::sleep(Duration::from_secs(3)).await;
+    let usage = run_block(&mut sender, "select pg_notification_queue_usage()").await;
+    assert_eq!(usage.lines().nth(1), Some("0"), "{usage}");
+    let span = SystemKey::notifications(DescriptorId::new(u64::from(database.0)), 0..u64::MAX);
+    let txn = world.kv.begin_read_only(ReadOnlyOptions { bound: ReadBound::Strong, single_operation: true });
+    let page =
+        txn.scan(ScanRequest { span, reverse: false, limit: 1, locking: Locking::PLAIN }).await.unwrap();
+    assert_eq!(page.rows.len(), 0);
+    delivery.abort();
+}
