@@ -291,9 +291,12 @@ impl SessionSequences {
         self.state.lock().own_counters.contains(&counter)
     }
 
-    /// Drops the counters of temporary sequences.
+    /// Forgets the temporary sequences, whose ids the session's next temporary objects get again.
     pub fn discard_temporary(&self) {
-        self.state.lock().temporary.clear();
+        let State { current, temporary, .. } = &mut *self.state.lock();
+        temporary.clear();
+        Arc::make_mut(&mut current.by_sequence).retain(|id, _| !id.is_temporary());
+        current.last.take_if(|id| id.is_temporary());
     }
 
     /// Calls a function on sequences.
