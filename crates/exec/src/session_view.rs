@@ -258,6 +258,11 @@ pub trait SessionView: SessionInfo + Send + Sync {
         Ok(())
     }
 
+    /// The sequence of `lastval`.
+    fn last_sequence(&self) -> Option<ObjectId> {
+        None
+    }
+
     /// Calls a function on sequences. What it draws is drawn whatever becomes of the transaction.
     async fn sequence(
         &self,

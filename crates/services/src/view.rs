@@ -495,6 +495,10 @@ impl SessionView for View {
         cancel.guard(self.sequences.call(call, latest.as_deref().unwrap_or(catalog))).await?
     }
 
+    fn last_sequence(&self) -> Option<ObjectId> {
+        self.sequences.last_sequence()
+    }
+
     fn has_planted(&self, bug: meridian_exec::Planted) -> bool {
         crate::planted::has(crate::planted::Bug::Executor(bug))
     }

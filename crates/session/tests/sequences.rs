@@ -199,3 +199,17 @@ async fn a_dump_is_told_how_to_set_what_it_omits() {
     run(&mut restored, &omitted.concat()).await;
     assert_eq!(run(&mut restored, dump).await, out);
 }
+
+#[tokio::test]
+async fn lastval_needs_a_privilege_on_its_sequence() {
+    let world = World::new().await;
+    let mut s = world.session().await;
+    run(&mut s, "create role reader").await;
+    run(&mut s, "create sequence s").await;
+    run(&mut s, "select nextval('s'); set role reader").await;
+    assert!(run_block(&mut s, "select lastval()").await.contains("42501"));
+    run(&mut s, "reset role").await;
+    run(&mut s, "grant select on s to reader").await;
+    run(&mut s, "set role reader").await;
+    assert_eq!(number(&mut s, "select lastval()").await, 1);
+}

@@ -276,7 +276,12 @@ async fn call(stmt: &Statement, function: CatalogFunction, args: &[Datum]) -> Re
     let call = match function {
         F::NextValue => SequenceCall::Next { of: of()?, series: stmt.next_in_series(), basis: stmt.basis() },
         F::CurrentValue => SequenceCall::Current(of()?),
-        F::LastValue => SequenceCall::Last,
+        F::LastValue => {
+            if let Some(id) = stmt.session.last_sequence() {
+                check_sequence(stmt, function, &Datum::Int(id.0.into()))?;
+            }
+            SequenceCall::Last
+        }
         F::SetValue => SequenceCall::Set {
             of: of()?,
             value: args[1].as_int().unwrap_or_default(),

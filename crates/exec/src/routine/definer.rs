@@ -254,6 +254,10 @@ impl SessionView for AsOwner {
         self.session.lock_for_writing(object, stmt).await
     }
 
+    fn last_sequence(&self) -> Option<meridian_catalog::ObjectId> {
+        self.session.last_sequence()
+    }
+
     async fn begin_counter(&self, of: &SequenceDesc, position: Option<Counter>) -> Result<()> {
         self.session.begin_counter(of, position).await
     }

@@ -203,6 +203,11 @@ impl SessionSequences {
         self.rewind(&CurrentValues { by_sequence, last: last.map(ObjectId) });
     }
 
+    /// The sequence of `lastval`.
+    pub(crate) fn last_sequence(&self) -> Option<ObjectId> {
+        self.state.lock().current.last
+    }
+
     /// The present values, for [`Self::rewind`].
     #[inline]
     pub fn mark(&self) -> CurrentValues {
