@@ -1,9 +1,11 @@
 //! A statement's side of `nextval`: which draws may share a message, and what a value's order rests on
 //! (docs/decisions/0040 and 0187).
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 
-use meridian_catalog::TableId;
+use meridian_catalog::{Counter, SequenceDesc, TableId};
+use meridian_datum::Result;
 use meridian_kv_api::ReadLock;
 use meridian_plan::CommandTag;
 use meridian_types::Timestamp;
@@ -62,6 +64,12 @@ impl Statement {
     /// Counts a draw.
     pub(crate) fn next_in_series(&self) -> Series {
         Series { more: self.expected_rows(), continues: self.draws.continues.swap(true, Relaxed) }
+    }
+
+    /// The counter behind a sequence's `last_value`.
+    pub(crate) async fn shown_counter(&self, of: Arc<SequenceDesc>) -> Result<Counter> {
+        let of = self.session.shown_sequence(of, &self.catalog);
+        self.session.counter(&of, &self.cancel).await
     }
 
     /// The present basis of a draw.

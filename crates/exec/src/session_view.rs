@@ -258,6 +258,11 @@ pub trait SessionView: SessionInfo + Send + Sync {
         Ok(())
     }
 
+    /// The version of a sequence whose `last_value` a statement shows. Another transaction may have restarted it.
+    fn shown_sequence(&self, of: Arc<SequenceDesc>, _: &CatalogSnapshot) -> Arc<SequenceDesc> {
+        of
+    }
+
     /// The sequence of `lastval`.
     fn last_sequence(&self) -> Option<ObjectId> {
         None

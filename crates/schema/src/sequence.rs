@@ -81,7 +81,7 @@ impl DdlServices {
                 .catalog
                 .latest()
                 .sequence(id)
-                .is_some_and(|old| old.ty == next.ty && !counts_alike(old, &next));
+                .is_some_and(|old| old.ty == next.ty && !old.counts_like(&next));
         let has_new_counter = restart.is_some() || is_renumbered;
         if has_new_counter {
             self.lock_sequences(vec![id]).await?;
@@ -108,11 +108,6 @@ impl DdlServices {
         }
         Ok(changes)
     }
-}
-
-fn counts_alike(old: &SequenceDesc, new: &SequenceDesc) -> bool {
-    let options = |of: &SequenceDesc| (of.start, of.increment, of.min, of.max, of.cache, of.cycle);
-    options(old) == options(new)
 }
 
 fn check_bounds(sequence: &SequenceDesc, last: i64) -> Result<()> {

@@ -154,9 +154,9 @@ impl View {
         self.trail.begin_transaction();
     }
 
-    /// Replaces a sequence by its latest version if another transaction has given it a new counter, since the values of
-    /// the old one would come twice. Returns the catalog of that version.
-    fn follow_restart(
+    /// Replaces a sequence by its latest version if another transaction has given it a new counter or other options,
+    /// since a sequence's values belong to no snapshot. Returns the catalog of that version.
+    fn follow_change(
         &self,
         of: &mut Arc<SequenceDesc>,
         catalog: &CatalogSnapshot,
@@ -164,7 +164,11 @@ impl View {
         let latest =
             (self.shared.catalog.version() != catalog.version()).then(|| self.shared.catalog.latest())?;
         let newest = latest.sequence(of.head.id)?.clone();
-        if newest.counter_id() == of.counter_id() || self.sequences.is_own_counter(of.counter_id()) {
+        // The transaction's own change of options comes with a new counter or type, once that gate is open.
+        let has_other_options =
+            newest.ty == of.ty && !newest.counts_like(of) && catalog.has(meridian_types::Gate::Migrations5);
+        let has_changed = has_other_options || newest.counter_id() != of.counter_id();
+        if !has_changed || self.sequences.is_own_counter(of.counter_id()) {
             return None;
         }
         *of = newest;
@@ -486,13 +490,21 @@ impl SessionView for View {
             self.stay()?;
         }
         let latest = match &mut call {
-            SequenceCall::Next { of, .. } | SequenceCall::Set { of, .. } => self.follow_restart(of, catalog),
+            SequenceCall::Next { of, .. } | SequenceCall::Set { of, .. } => self.follow_change(of, catalog),
             SequenceCall::Hidden { .. } | SequenceCall::Current(_) | SequenceCall::Last => None,
         };
         if matches!(&call, SequenceCall::Next { of, .. } if self.sequences.lacks_value(of)) {
             self.stay()?;
         }
         cancel.guard(self.sequences.call(call, latest.as_deref().unwrap_or(catalog))).await?
+    }
+
+    fn shown_sequence(&self, mut of: Arc<SequenceDesc>, catalog: &CatalogSnapshot) -> Arc<SequenceDesc> {
+        // A dump needs the counter that goes with the rows of its snapshot.
+        if !self.is_read_only() {
+            self.follow_change(&mut of, catalog);
+        }
+        of
     }
 
     fn last_sequence(&self) -> Option<ObjectId> {

@@ -213,3 +213,25 @@ async fn lastval_needs_a_privilege_on_its_sequence() {
     run(&mut s, "set role reader").await;
     assert_eq!(number(&mut s, "select lastval()").await, 1);
 }
+
+#[tokio::test]
+async fn an_open_snapshot_follows_a_sequence_that_is_altered() {
+    let world = World::new().await;
+    let (mut a, mut b) = (world.session().await, world.session().await);
+    run(&mut a, "set cluster setting isolation.weakest = 'read committed'").await;
+    run(&mut a, "create sequence s; create table t (a int primary key)").await;
+    assert_eq!(number(&mut a, "select nextval('s')").await, 1);
+    run(&mut a, "begin isolation level repeatable read; select * from t").await;
+    run(&mut b, "alter sequence s increment 10").await;
+    assert_eq!(number(&mut a, "select nextval('s')").await, 11);
+    run(&mut a, "commit; begin isolation level repeatable read; select * from t").await;
+    run(&mut b, "alter sequence s restart 100").await;
+    assert_eq!(number(&mut a, "select nextval('s')").await, 100);
+    for sql in [
+        "select last_value from s",
+        "select last_value from pg_sequences",
+        "select pg_sequence_last_value('s')",
+    ] {
+        assert_eq!(number(&mut a, sql).await, 100, "{sql}");
+    }
+}

@@ -60,6 +60,12 @@ impl SequenceDesc {
         self.counter.unwrap_or(self.head.id)
     }
 
+    /// `true` if both have the same start, step, bounds, cache and cycle.
+    pub fn counts_like(&self, other: &SequenceDesc) -> bool {
+        let options = |of: &SequenceDesc| (of.start, of.increment, of.min, of.max, of.cache, of.cycle);
+        options(self) == options(other)
+    }
+
     pub(super) fn references(&self) -> Vec<Reference> {
         let column = self.owned_by.map(|(table, column, bond)| Reference {
             from: (self.head.id, Part::Whole),

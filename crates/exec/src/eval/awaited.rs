@@ -288,7 +288,7 @@ async fn call(stmt: &Statement, function: CatalogFunction, args: &[Datum]) -> Re
             is_called: args.get(2).and_then(Datum::as_bool).unwrap_or(true),
         },
         F::SequenceLastValue => {
-            let counter = stmt.session.counter(&*of()?, &stmt.cancel).await?;
+            let counter = stmt.shown_counter(of()?).await?;
             return Ok(if counter.is_called { Datum::Int(counter.last) } else { Datum::Null });
         }
         F::BlockingPids | F::IsBlockedBy | F::CancelBackend | F::TerminateBackend => {

@@ -11,7 +11,7 @@ use crate::eval::sequence;
 /// The one row of a sequence: `last_value`, `log_cnt` and `is_called`. Nothing is logged ahead.
 pub(super) async fn row(stmt: &Statement, id: ObjectId) -> Result<Vec<Datum>> {
     stmt.before_sequence_read(id).await?;
-    let counter = stmt.session.counter(&*sequence(stmt, id.0)?, &stmt.cancel).await?;
+    let counter = stmt.shown_counter(sequence(stmt, id.0)?).await?;
     Ok(vec![Datum::Int(counter.last), Datum::Int(0), Datum::Bool(counter.is_called)])
 }
 
@@ -21,7 +21,7 @@ pub(super) async fn rows(stmt: &Statement) -> Result<Vec<Vec<Datum>>> {
     let (mut rows, who) = (Vec::new(), stmt.authority());
     for (sequence, mut row) in sequence_rows(&stmt.catalog, database) {
         stmt.before_sequence_read(sequence.head.id).await?;
-        let counter = stmt.session.counter(&sequence, &stmt.cancel).await?;
+        let counter = stmt.shown_counter(sequence.clone()).await?;
         let may = who.may(&stmt.catalog, sequence.head.id, Part::Whole);
         let is_shown = may.has(Privileges::SELECT) || may.has(Privileges::USAGE);
         row.push(if counter.is_called && is_shown { Datum::Int(counter.last) } else { Datum::Null });

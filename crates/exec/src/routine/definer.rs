@@ -254,6 +254,10 @@ impl SessionView for AsOwner {
         self.session.lock_for_writing(object, stmt).await
     }
 
+    fn shown_sequence(&self, of: Arc<SequenceDesc>, catalog: &CatalogSnapshot) -> Arc<SequenceDesc> {
+        self.session.shown_sequence(of, catalog)
+    }
+
     fn last_sequence(&self) -> Option<meridian_catalog::ObjectId> {
         self.session.last_sequence()
     }
