@@ -294,22 +294,25 @@ impl Connection {
         Ok(rows)
     }
 
-    /// Runs statements, and passes their rows to `on_row`. Returns the last command tag, or `None` as soon as `on_row`
-    /// returns `false`. The connection is of no use after that.
+    /// Runs statements, and passes their rows to `on_row`, with `None` between two statements. Returns the last command
+    /// tag, or `None` as soon as `on_row` returns `false`. The connection is of no use after that.
     ///
     /// # Errors
     /// One fails, or begins a COPY.
     pub async fn execute(
         &mut self,
         sql: &str,
-        mut on_row: impl FnMut(Texts) -> bool,
+        mut on_row: impl FnMut(Option<Texts>) -> bool,
     ) -> Result<Option<String>> {
         self.ask(sql).await?;
-        let (mut last, mut is_stopped) = (String::new(), false);
+        let (mut last, mut is_stopped, mut is_complete) = (String::new(), false, false);
         let done = self
             .finish(|tag, body| {
+                if matches!(tag, b'T' | b'C') && std::mem::replace(&mut is_complete, tag == b'C') {
+                    is_stopped = !on_row(None);
+                }
                 match tag {
-                    b'D' => is_stopped = !on_row(texts(body)?),
+                    b'D' => is_stopped = !on_row(Some(texts(body)?)),
                     b'C' => last = String::from_utf8_lossy(&body).trim_end_matches('\0').to_owned(),
                     _ => {}
                 }

@@ -71,7 +71,12 @@ impl Links {
             None => connect(&name).await?,
         };
         let (mut answer, mut held, mut room) = (LinkAnswer::default(), memory.reservation(), Ok(()));
-        let take = |row: Vec<Option<String>>| {
+        let take = |row: Option<Vec<Option<String>>>| {
+            let Some(row) = row else {
+                // Only the last statement's rows are the answer.
+                answer.rows.clear();
+                return true;
+            };
             room = held
                 .grow(row.iter().map(|text| size_of_val(text) + text.as_ref().map_or(0, String::len)).sum());
             answer.rows.push(row);

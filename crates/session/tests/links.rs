@@ -9,14 +9,16 @@ use tokio::net::{TcpListener, TcpStream};
 
 use super::{World, run_block};
 
-/// Admits anybody, and counts the statements.
-async fn answer(mut client: TcpStream, statements: Arc<AtomicUsize>) -> std::io::Result<()> {
+const UPDATED: &[u8] = b"C\0\0\0\x0dUPDATE 1\0Z\0\0\0\x05I";
+
+/// Admits anybody, counts the statements, and answers each with `result`.
+async fn answer(mut client: TcpStream, statements: Arc<AtomicUsize>, result: Vec<u8>) -> std::io::Result<()> {
     let mut reply: &[u8] = b"R\0\0\0\x08\0\0\0\0Z\0\0\0\x05I";
     loop {
         let mut body = vec![0; client.read_u32().await? as usize - 4];
         client.read_exact(&mut body).await?;
         client.write_all(reply).await?;
-        reply = b"C\0\0\0\x0dUPDATE 1\0Z\0\0\0\x05I";
+        reply = &result;
         if client.read_u8().await? == b'Q' {
             statements.fetch_add(1, Ordering::Relaxed);
         }
@@ -31,7 +33,7 @@ async fn a_conflict_after_a_far_statement_reaches_the_client() {
     let counted = statements.clone();
     let server = tokio::spawn(async move {
         while let Ok((client, _)) = listener.accept().await {
-            tokio::spawn(answer(client, counted.clone()));
+            tokio::spawn(answer(client, counted.clone(), UPDATED.to_vec()));
         }
     });
     let world = World::new().await;
@@ -58,5 +60,23 @@ async fn a_conflict_after_a_far_statement_reaches_the_client() {
     }
     conflict();
     assert_eq!(run_block(&mut session, "insert into t values ('near')").await, "INSERT 0 1\n");
+    server.abort();
+}
+
+#[tokio::test]
+async fn only_the_last_far_statement_gives_rows() {
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let port = listener.local_addr().unwrap().port();
+    let row = |value: char| format!("T\0\0\0\x06\0\0D\0\0\0\x0b\0\x01\0\0\0\x01{value}C\0\0\0\x0dSELECT 1\0");
+    let result = format!("{}{}Z\0\0\0\x05I", row('1'), row('2')).into_bytes();
+    let server =
+        tokio::spawn(async move { answer(listener.accept().await?.0, Arc::default(), result).await });
+    let world = World::new().await;
+    let mut session = world.session().await;
+    run_block(&mut session, "create extension dblink").await;
+    let far = format!("host=127.0.0.1 port={port} user=far sslmode=disable");
+    let sql = format!("select sum(a) from dblink('{far}', 'select 1; select 2') t (a int)");
+    let out = run_block(&mut session, &sql).await;
+    assert_eq!(out.lines().nth(1), Some("2"), "{out}");
     server.abort();
 }
