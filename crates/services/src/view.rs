@@ -1,5 +1,6 @@
 //! The session as its statements see it.
 
+mod sequences;
 mod waits;
 
 use std::borrow::Cow;
@@ -152,27 +153,6 @@ impl View {
         self.write_locks.begin();
         self.sequences.begin_transaction();
         self.trail.begin_transaction();
-    }
-
-    /// Replaces a sequence by its latest version if another transaction has given it a new counter or other options,
-    /// since a sequence's values belong to no snapshot. Returns the catalog of that version.
-    fn follow_change(
-        &self,
-        of: &mut Arc<SequenceDesc>,
-        catalog: &CatalogSnapshot,
-    ) -> Option<Arc<CatalogSnapshot>> {
-        let latest =
-            (self.shared.catalog.version() != catalog.version()).then(|| self.shared.catalog.latest())?;
-        let newest = latest.sequence(of.head.id)?.clone();
-        // The transaction's own change of options comes with a new counter or type, once that gate is open.
-        let has_other_options =
-            newest.ty == of.ty && !newest.counts_like(of) && catalog.has(meridian_types::Gate::Migrations5);
-        let has_changed = has_other_options || newest.counter_id() != of.counter_id();
-        if !has_changed || self.sequences.is_own_counter(of.counter_id()) {
-            return None;
-        }
-        *of = newest;
-        Some(latest)
     }
 
     /// Sets a mode of the transaction from within a query, when it can only become read-only. `None` for other settings.
