@@ -72,6 +72,7 @@ mod rehearsal;
 mod relabel;
 mod replace;
 mod replay;
+mod restored_tables;
 mod results;
 mod retry;
 mod retry_state;

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use meridian_datum::{Result, SqlError, SqlState};
 
-use super::{Carried, types};
+use super::{Carried, routines, types};
 use crate::descriptor::{DatabaseDesc, TableDesc, TableRef};
 use crate::extensions::{Extension, needed_extension};
 use crate::foreign_key::ForeignKeyDesc;
@@ -359,6 +359,12 @@ impl<'a> Chooser<'a> {
             let (kind, name) = (object.kind(), &head.name);
             let message = format!("{kind} \"{name}\" already exists, and is another one than in the backup");
             return Err(SqlError::new(SqlState::DUPLICATE_OBJECT, message));
+        }
+        if let (Object::Routine(old), Object::Routine(there)) = (object, &there)
+            && routines::results(self.old, old) != routines::results(self.now, there)
+        {
+            let detail = format!("\"{}\" relies on the type of its result.", self.name(by));
+            return Err(routines::another_function(old).with_detail(detail));
         }
         if let (Object::Type(old), Object::Type(there)) = (object, &there) {
             types::check_same((self.old, old), (self.now, there))?;

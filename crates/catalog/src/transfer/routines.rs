@@ -8,31 +8,25 @@ use meridian_datum::{Result, SqlError, SqlState};
 use super::choose::Chooser;
 use crate::ids::{DatabaseId, ObjectId, TableId};
 use crate::notes::Part;
-use crate::object::{Atomic, Object, RoutineDesc};
+use crate::object::{Atomic, Object, Parameter, Returns, RoutineDesc};
 use crate::references::Reference;
 use crate::snapshot::CatalogSnapshot;
 
 impl Chooser<'_> {
-    /// Refuses an existing function with another definition, if a constraint of what is made reaches it.
+    /// Refuses an existing function with another definition, if a constraint of the restored rows reaches it.
     pub(super) fn check_routines(&self, into: DatabaseId) -> Result<()> {
-        for reference in self.choice.made.iter().flat_map(|id| self.proofs_of(*id)) {
+        let is_type = |id: &&u32| matches!(self.old.object(ObjectId(**id)), Some(Object::Type(_)));
+        let borrowed_types = self.choice.there.keys().filter(is_type);
+        for reference in self.choice.made.iter().chain(borrowed_types).flat_map(|id| self.proofs_of(*id)) {
             let Some(called @ Object::Routine(_)) = self.old.object(reference.to.0) else { continue };
             for id in &self.old.reach(called.id()).definitions {
                 let Some(object @ Object::Routine(old)) = self.old.object(*id) else { continue };
                 let is_near = self.old.database_of(object) == self.old.database_of(called);
                 let there = self.existing_routine(old, into).filter(|_| is_near);
                 if there.is_some_and(|there| definition(self.old, old) != definition(self.now, there)) {
-                    let name = &old.head.name;
-                    let message =
-                        format!("function \"{name}\" already exists, and is another one than in the backup");
-                    return Err(SqlError::new(SqlState::DUPLICATE_OBJECT, message)
-                        .with_detail(format!(
-                            "A constraint of \"{}\" relies on it.",
-                            self.name(reference.from.0.0)
-                        ))
-                        .with_hint(
-                            "Rename the function first, or restore the whole database under another name.",
-                        ));
+                    let detail =
+                        format!("A constraint of \"{}\" relies on it.", self.name(reference.from.0.0));
+                    return Err(another_function(old).with_detail(detail));
                 }
             }
         }
@@ -57,34 +51,60 @@ impl Chooser<'_> {
 
     /// The function of the database that has the schema, the name and the arguments of one in the backup.
     pub(super) fn existing_routine(&self, old: &RoutineDesc, into: DatabaseId) -> Option<&RoutineDesc> {
+        // A restored table has a new row type, which no existing function takes.
+        if old.inputs().filter_map(|p| p.ty.named_oid()).any(|oid| self.choice.made.contains(&oid)) {
+            return None;
+        }
         let schema = self.now.schema(into, &self.old.schema_by_id(old.head.schema)?.name)?.id;
         let types = |r: &RoutineDesc| r.inputs().map(|p| p.ty.to_string()).collect::<Vec<_>>();
         self.now.routines_in(schema, &old.head.name).map(|r| &**r).find(|r| types(r) == types(old))
     }
 }
 
-/// All that decides a function's results, without the oids, which differ between databases.
+/// The error for an existing function that cannot stand for the backup's.
+pub(super) fn another_function(routine: &RoutineDesc) -> SqlError {
+    let name = &routine.head.name;
+    let message = format!("function \"{name}\" already exists, and is another one than in the backup");
+    SqlError::new(SqlState::DUPLICATE_OBJECT, message)
+        .with_hint("Rename the function first, or restore the whole database under another name.")
+}
+
+fn name_of(catalog: &CatalogSnapshot, id: ObjectId) -> Option<String> {
+    catalog.owned(id).map(|(_, name, _)| name.to_owned())
+}
+
+/// A stored text in pieces, with names in the place of oids, which differ between databases.
+pub(super) fn without_oids(catalog: &CatalogSnapshot, text: &str) -> Vec<(Option<String>, String)> {
+    let named = |piece: &str| {
+        let marked =
+            ["routine ", "type ", "collation "].into_iter().find_map(|mark| piece.strip_prefix(mark))?;
+        let (oid, rest) = marked.split_once('"')?;
+        Some((name_of(catalog, ObjectId(oid.parse().ok()?)), rest.to_owned()))
+    };
+    text.split('\0').map(|piece| named(piece).unwrap_or_else(|| (None, piece.to_owned()))).collect()
+}
+
+/// The kind of a routine and the types of its results. Every stored call relies on them.
+pub(super) fn results(catalog: &CatalogSnapshot, routine: &RoutineDesc) -> (Vec<String>, [bool; 3]) {
+    let returned = match &routine.returns {
+        Returns::Value(ty) => ty.to_string(),
+        Returns::RowOf(id) => name_of(catalog, *id).unwrap_or_default(),
+        Returns::Trigger => "trigger".to_owned(),
+        Returns::EventTrigger => "event_trigger".to_owned(),
+    };
+    let types = routine.outputs().map(|p| p.ty.to_string()).chain([returned]).collect();
+    (types, [routine.is_procedure, routine.aggregate.is_some(), routine.returns_set])
+}
+
+/// All that decides a function's results.
 fn definition(catalog: &CatalogSnapshot, routine: &RoutineDesc) -> impl PartialEq + use<> {
     let (text, refs) = match &routine.atomic {
         Some(Atomic::Bound(sql)) => (&sql.text, &sql.refs[..]),
         _ => (&routine.body, &[][..]),
     };
-    let name = |id: ObjectId| catalog.owned(id).map(|(_, name, _)| name.to_owned());
-    let mut pieces = text.split('\0');
-    let mut body = vec![(None, pieces.next().unwrap_or_default().to_owned())];
-    for piece in pieces {
-        let marked = piece.strip_prefix("routine ").or_else(|| piece.strip_prefix("type "));
-        let oid = marked
-            .and_then(|rest| rest.split_once('"'))
-            .and_then(|(oid, rest)| Some((oid.parse().ok()?, rest)));
-        body.push(
-            oid.map_or_else(
-                || (None, piece.to_owned()),
-                |(oid, rest)| (name(ObjectId(oid)), rest.to_owned()),
-            ),
-        );
-    }
-    let named: Vec<_> = refs.iter().map(|(id, _)| name(*id)).collect();
-    let parameters: Vec<_> = routine.parameters.iter().map(|p| p.name.clone()).collect();
-    (body, named, parameters, routine.language, routine.is_strict, routine.settings.clone())
+    let named: Vec<_> = refs.iter().map(|(id, _)| name_of(catalog, *id)).collect();
+    let default = |p: &Parameter| p.default.as_deref().map(|text| without_oids(catalog, text));
+    let parameters: Vec<_> = routine.parameters.iter().map(|p| (p.name.clone(), default(p))).collect();
+    let (body, settings) = (without_oids(catalog, text), routine.settings.clone());
+    (body, named, parameters, results(catalog, routine), routine.language, routine.is_strict, settings)
 }

@@ -3,6 +3,7 @@
 use meridian_datum::plain::element_of;
 use meridian_datum::{DataType, Result, SqlError, SqlState};
 
+use super::routines::without_oids;
 use crate::ids::ObjectId;
 use crate::object::{DomainDesc, Object, TypeDesc, TypeKind};
 use crate::snapshot::CatalogSnapshot;
@@ -21,7 +22,7 @@ pub(super) fn check_same((then, old): Placed<'_>, (now, there): Placed<'_>) -> R
             .with_hint("Restore the whole database under another name."));
     }
     if let (TypeKind::Domain(old), TypeKind::Domain(there)) = (&old.kind, &there.kind)
-        && let Some(constraint) = added_constraint(old, there)
+        && let Some(constraint) = added_constraint((then, old), (now, there))
     {
         let message = format!("domain \"{name}\" has a constraint that the restored values may violate");
         return Err(SqlError::new(SqlState::DUPLICATE_OBJECT, message)
@@ -55,11 +56,17 @@ fn declared<'a>(catalog: &'a CatalogSnapshot, ty: &DataType) -> Option<Placed<'a
 }
 
 /// A constraint that all values of `there` are known to meet, and those of `old` are not.
-fn added_constraint(old: &DomainDesc, there: &DomainDesc) -> Option<String> {
+fn added_constraint(
+    (then, old): (&CatalogSnapshot, &DomainDesc),
+    (now, there): (&CatalogSnapshot, &DomainDesc),
+) -> Option<String> {
     if there.not_null && !old.not_null {
         return Some("NOT NULL".to_owned());
     }
-    let was_met = |expr: &str| old.checks.iter().any(|check| check.validated && check.expr == expr);
+    let was_met = |expr: &str| {
+        let expr = without_oids(now, expr);
+        old.checks.iter().any(|check| check.validated && without_oids(then, &check.expr) == expr)
+    };
     let added = there.checks.iter().find(|check| check.validated && !was_met(&check.expr));
     added.map(|check| format!("constraint \"{}\"", check.name))
 }

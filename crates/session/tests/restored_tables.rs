@@ -1,0 +1,82 @@
+//! Restores into a catalog that has changed since the backup, or that belongs to another database.
+
+use meridian_session::Session;
+
+use super::backups::{Place, in_database, run};
+use super::{World, run_block};
+
+/// A backup of `defaultdb`, and a session in that database.
+struct Saved {
+    session: Session,
+    place: Place,
+    world: World,
+}
+
+impl Saved {
+    async fn new(name: &str, schema: &str) -> Saved {
+        let (world, place) = (World::new().await, Place::new(&format!("restored-{name}")));
+        let mut session = world.session().await;
+        run(&mut session, schema).await;
+        run(&mut session, &format!("backup database defaultdb into {}", place.url())).await;
+        Saved { session, place, world }
+    }
+
+    async fn run(&mut self, sql: &str) -> String {
+        run(&mut self.session, &sql.replace("PLACE", &self.place.url())).await
+    }
+
+    async fn fails(&mut self, sql: &str, state: &str) {
+        let out = run_block(&mut self.session, &sql.replace("PLACE", &self.place.url())).await;
+        assert!(out.contains(&format!("ERROR {state}")), "{sql}: {out}");
+    }
+
+    /// The first row of a query.
+    async fn row(&mut self, sql: &str) -> String {
+        self.run(sql).await.lines().nth(1).unwrap().to_owned()
+    }
+
+    async fn connect(&mut self, database: &str) {
+        self.session = in_database(&self.world, database).await;
+    }
+}
+
+#[tokio::test]
+async fn a_function_with_another_default_or_result_is_not_borrowed() {
+    let schema =
+        "create function f(a int, m int default 100) returns int immutable language sql as 'select a % m';
+        create table t (id int primary key); create unique index on t (f(id)); insert into t values (1), (11);
+        create function g() returns trigger language plpgsql as 'begin return new; end';
+        create table u (id int); create trigger x before insert on u for each row execute function g()";
+    let mut saved = Saved::new("functions", schema).await;
+    saved.run("drop table t, u; drop function f, g").await;
+    saved
+        .run(
+            "create function f(a int, m int default 10) returns int immutable language sql as 'select a % m'",
+        )
+        .await;
+    saved.run("create function g() returns int language sql as 'select 1'").await;
+    saved.fails("restore table t from PLACE", "42710").await;
+    saved.fails("restore table u from PLACE", "42710").await;
+}
+
+#[tokio::test]
+async fn tables_that_share_a_domain_are_restored_one_by_one() {
+    let schema = "create function ok(int) returns bool immutable language sql as 'select $1 > 0';
+        create domain d as int check (ok(value)); create table t (v d); create table u (v d)";
+    let mut saved = Saved::new("domain", schema).await;
+    saved.run("create database other").await;
+    saved.connect("other").await;
+    saved.run("restore table t from PLACE").await;
+    saved.run("restore table u from PLACE").await;
+    saved.fails("insert into u values (0)", "23514").await;
+}
+
+#[tokio::test]
+async fn a_copy_of_a_table_gets_the_functions_of_its_row_type() {
+    let schema = "create table t (v int);
+        create function f(t) returns int immutable language sql as 'select $1.v'; alter table t add check (f(t) > 0)";
+    let mut saved = Saved::new("row-type", schema).await;
+    saved.run("restore table t from PLACE into u").await;
+    saved.run("insert into u values (2)").await;
+    saved.fails("insert into u values (-2)", "23514").await;
+}
