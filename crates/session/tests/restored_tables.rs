@@ -80,3 +80,29 @@ async fn a_copy_of_a_table_gets_the_functions_of_its_row_type() {
     saved.run("insert into u values (2)").await;
     saved.fails("insert into u values (-2)", "23514").await;
 }
+
+#[tokio::test]
+async fn another_default_collation_leaves_no_constraint_violated() {
+    let schema = "create table t (v text); create unique index on t (lower(v));
+        create table u (k text primary key check (k < 'a'), n int check (n > 0)); insert into u values ('Z', 1)";
+    let mut saved = Saved::new("locale", schema).await;
+    saved.run("create database other template template0 locale_provider icu icu_locale 'de'").await;
+    saved.connect("other").await;
+    saved.fails("restore table t from PLACE", "42710").await;
+    saved.run("restore table u from PLACE").await;
+    let unproven = "select string_agg(conname::text, ',') from pg_constraint where not convalidated";
+    assert_eq!(saved.row(unproven).await, "u_k_check");
+}
+
+#[tokio::test]
+async fn a_domain_or_a_parent_with_another_collation_is_not_borrowed() {
+    let schema = "create collation ci (provider = icu, locale = 'und-u-ks-level2', deterministic = false);
+        create domain d as text; create table t (k d primary key); insert into t values ('a'), ('A');
+        create table p (id text primary key); create table c (id text references p)";
+    let mut saved = Saved::new("collation", schema).await;
+    saved.run("drop table t, c, p; drop domain d").await;
+    saved.run("create domain d as text collate ci; create table p (id text collate ci primary key)").await;
+    saved.fails("restore table t from PLACE", "42710").await;
+    saved.run("restore table c from PLACE").await;
+    assert_eq!(saved.row("select count(*) from pg_constraint where contype = 'f'").await, "0");
+}

@@ -48,7 +48,7 @@ pub(super) struct Choice {
     pub(super) replaced: BTreeSet<u32>,
     /// Foreign keys to tables that are not there, and partitions of tables that are not wanted.
     pub(super) left_out: Vec<(TableId, Part)>,
-    /// Foreign keys to tables that are there, whose rows may be others by now.
+    /// Foreign keys to tables that are there, whose rows may be others by now, and checks under another collation.
     pub(super) unproven: Vec<u32>,
     pub(super) notices: Vec<String>,
 }
@@ -255,6 +255,7 @@ impl<'a> Chooser<'a> {
             }
         }
         self.note_what_stays_behind();
+        self.check_default_collation(into)?;
         self.check_routines(into)
     }
 
@@ -282,7 +283,8 @@ impl<'a> Chooser<'a> {
             Some((column.name.clone(), column.ty.to_string()))
         };
         let is_same = key.referenced.iter().all(|id| column(old, *id) == column(&there, *id));
-        (is_same && there.key_for(key, &key.referenced).is_some()).then_some(there.id)
+        let is_key = there.materialized.is_none() && there.key_for(key, &key.referenced).is_some();
+        (is_same && is_key && there.equalities(&key.referenced) == key.equalities).then_some(there.id)
     }
 
     pub(super) fn name(&self, id: u32) -> &str {

@@ -147,8 +147,10 @@ impl Landing {
                     if t.notes.lineage.parents.is_empty() {
                         t.notes.hints.retain(|(_, hint), _| *hint != crate::Hint::Inherited);
                     }
-                    let unproven = t.foreign_keys.iter_mut().filter(|key| unproven.contains(&key.oid));
-                    unproven.for_each(|key| key.validated = false);
+                    let keys = t.foreign_keys.iter_mut().filter(|key| unproven.contains(&key.oid));
+                    keys.for_each(|key| key.validated = false);
+                    let checks = t.checks.iter_mut().filter(|check| unproven.contains(&check.oid));
+                    checks.for_each(|check| check.validated = false);
                     (t.version, t.quiet_changes, t.valid_from) = (1, 0, Timestamp::ZERO);
                 }
                 Descriptor::Object(Object::Sequence(s)) => {

@@ -7,12 +7,14 @@
 //! | `choose.rs` | which of them are wanted, and what they need besides |
 //! | `types.rs` | whether an existing type can stand for one of the backup |
 //! | `routines.rs` | whether an existing function can stand for one of the backup |
+//! | `collations.rs` | the constraints that another default collation puts in doubt |
 //! | `land.rs` | the changes that make them, under other numbers and perhaps other names |
 //! | `families.rs` | which restored tables lie in a family |
 //! | `roles.rs` | which roles that are there already stand for those of the backup, and what they get |
 //! | `renumber.rs` | a descriptor with other numbers |
 
 mod choose;
+mod collations;
 mod families;
 mod land;
 mod records;

@@ -4,7 +4,10 @@ use meridian_datum::plain::element_of;
 use meridian_datum::{DataType, Result, SqlError, SqlState};
 
 use super::routines::without_oids;
+use crate::collation::Collation;
+use crate::hint::Hint;
 use crate::ids::ObjectId;
+use crate::notes::Part;
 use crate::object::{DomainDesc, Object, TypeDesc, TypeKind};
 use crate::snapshot::CatalogSnapshot;
 
@@ -16,7 +19,10 @@ pub(super) fn check_same((then, old): Placed<'_>, (now, there): Placed<'_>) -> R
     let name = &there.head.name;
     let element =
         |of: &CatalogSnapshot, id: ObjectId| of.user_type(id.0).and_then(|ty| element_of(&ty.base()));
-    if !is_same(old, there) || element(then, old.head.id) != element(now, there.head.id) {
+    if !is_same(old, there)
+        || collations(then, old) != collations(now, there)
+        || element(then, old.head.id) != element(now, there.head.id)
+    {
         let message = format!("type \"{name}\" already exists, and is another one than in the backup");
         return Err(SqlError::new(SqlState::DUPLICATE_OBJECT, message)
             .with_hint("Restore the whole database under another name."));
@@ -35,6 +41,14 @@ pub(super) fn check_same((then, old): Placed<'_>, (now, there): Placed<'_>) -> R
         }
     }
     Ok(())
+}
+
+/// The rules of the collations that a domain or the fields of a composite type name.
+fn collations(catalog: &CatalogSnapshot, ty: &TypeDesc) -> Vec<(Part, Option<Collation>)> {
+    let notes = &ty.head.notes;
+    let rules = |part: Part| catalog.collation(notes.collation(part)?)?.1.rules().ok();
+    let parts = notes.hints.keys().filter(|(_, hint)| *hint == Hint::Collation);
+    parts.map(|(part, _)| (*part, rules(*part))).collect()
 }
 
 /// The types that a type's values consist of.
