@@ -106,3 +106,32 @@ async fn a_domain_or_a_parent_with_another_collation_is_not_borrowed() {
     saved.run("restore table c from PLACE").await;
     assert_eq!(saved.row("select count(*) from pg_constraint where contype = 'f'").await, "0");
 }
+
+#[tokio::test]
+async fn a_partition_that_comes_alone_keeps_the_function_of_its_key() {
+    let schema = "create function f(int) returns int immutable language sql as 'select $1 % 2';
+        create table p (a int, b int) partition by list (a);
+        create table p1 partition of p for values in (1) partition by list (f(b));
+        create table p11 partition of p1 for values in (1)";
+    let mut saved = Saved::new("partition", schema).await;
+    saved.run("restore table p1 from PLACE into q").await;
+    saved.run("insert into q values (1, 3)").await;
+}
+
+#[tokio::test]
+async fn constants_name_their_objects_after_a_restore() {
+    let schema = "create table t (id int primary key); create schema s; create type e as enum ('a')";
+    let mut saved = Saved::new("constants", schema).await;
+    saved
+        .run(
+            "create table u (n regnamespace default 's'::regnamespace, i regclass default 't_pkey'::regclass,
+        a regtype default 'e[]'::regtype, r regtype default 't[]'::regtype)",
+        )
+        .await;
+    saved.run("backup database defaultdb into PLACE").await;
+    saved.run("restore table u from PLACE into v").await;
+    assert_eq!(saved.row("insert into v default values returning *").await, "s | t_pkey | e[] | t[]");
+    saved.run("restore database defaultdb from PLACE into other").await;
+    saved.connect("other").await;
+    assert_eq!(saved.row("insert into u default values returning r = 't[]'::regtype").await, "t");
+}

@@ -12,6 +12,7 @@ use crate::ids::{ColumnId, DatabaseId, FIRST_USER_OID, ObjectId, SchemaId, Table
 use crate::notes::Part;
 use crate::object::{Object, TypeKind};
 use crate::references::{Bond, Reference};
+use crate::row_type;
 use crate::snapshot::{CatalogSnapshot, Relation};
 
 /// What is wanted of a backup.
@@ -236,14 +237,20 @@ impl<'a> Chooser<'a> {
                 (None, Some(Object::Sequence(_)) | None) => Vec::new(),
                 (None, Some(object)) => object.references(),
             };
-            let is_kept =
-                |from: (ObjectId, Part)| !self.choice.left_out.contains(&(TableId(from.0.0), from.1));
+            // A table that comes without its parents still needs what its own partition key names.
+            let is_parent =
+                |id: ObjectId| table.is_some_and(|t| t.notes.lineage.parents.contains(&TableId(id.0)));
+            let is_kept = |r: &Reference| match r.from {
+                (_, Part::Whole) => !is_parent(r.to.0),
+                (from, part) => !self.choice.left_out.contains(&(TableId(from.0), part)),
+            };
             self.check_extensions(&references, into)?;
             // What extensions bring is built in, and has numbers below those of users.
             let references = references.into_iter().filter(|r| r.to.0.0 >= FIRST_USER_OID);
             let needed = references.filter(|r| r.bond != Bond::Auto || r.to.1 != Part::Whole);
-            let needed: Vec<_> = needed.filter(|r| is_kept(r.from)).map(|r| r.to).collect();
-            for (to, part) in needed {
+            let needed: Vec<_> = needed.filter(is_kept).map(|r| r.to).collect();
+            for (named, part) in needed {
+                let to = self.described(named);
                 if self.choice.made.contains(&to.0) {
                     continue;
                 }
@@ -321,7 +328,13 @@ impl<'a> Chooser<'a> {
             self.choice.there.insert(needed.0, there.id.0);
             return Ok(true);
         }
-        let Some(object) = self.old.object(needed) else { return Ok(true) };
+        if let Some(schema) = self.old.schema_by_id(SchemaId(needed.0)) {
+            let there = place(schema.id);
+            self.choice.there.insert(schema.database.0, into.0);
+            self.choice.there.extend(there.map(|there| (needed.0, there.0)));
+            return Ok(there.is_some());
+        }
+        let Some(object) = self.old.object(needed) else { return self.find_index(by, needed, into) };
         let (head, schema) = (object.head(), place(object.head().schema));
         let there = schema.and_then(|schema| match object {
             Object::Type(_) => self.now.type_in(schema, &head.name).cloned(),
@@ -374,6 +387,37 @@ impl<'a> Chooser<'a> {
             self.choice.there.extend(old.relation().zip(there.relation()));
         }
         self.choice.there.insert(needed.0, there.id().0);
+        Ok(true)
+    }
+
+    /// The object whose descriptor holds an oid that a constant names: for an array type, that of its elements.
+    fn described(&self, named: ObjectId) -> ObjectId {
+        if self.old.owned(named).is_some() {
+            return named;
+        }
+        let rows = self
+            .old
+            .owned(ObjectId(named.0 & !row_type::ARRAY))
+            .map(|_| ObjectId(named.0 & !row_type::ARRAY));
+        let has_array = |object: &&Object| matches!(object, Object::Type(ty) if ty.array_oid == named.0);
+        rows.or_else(|| self.old.objects().find(has_array).map(Object::id)).unwrap_or(named)
+    }
+
+    /// Like [`Chooser::find`], for an oid without a descriptor. An index is made only together with its table.
+    fn find_index(&mut self, by: u32, needed: ObjectId, into: DatabaseId) -> Result<bool> {
+        let old = self.old;
+        let found = old
+            .tables()
+            .filter(|table| !self.choice.made.contains(&table.id.0))
+            .find_map(|t| Some((t.schema, t.all_indexes().find(|i| i.oid == needed.0)?)));
+        let Some((schema, index)) = found else { return Ok(true) };
+        let schema = old.schema_by_id(schema).and_then(|schema| self.now.schema(into, &schema.name));
+        let there = match schema.and_then(|schema| self.now.relation_in(schema.id, &index.name)) {
+            Some(Relation::Index(table, id)) => table.all_indexes().find(|i| i.id == id).map(|i| i.oid),
+            _ => None,
+        };
+        let there = there.ok_or_else(|| undefined(&index.name, self.name(by)))?;
+        self.choice.there.insert(needed.0, there);
         Ok(true)
     }
 

@@ -86,7 +86,11 @@ impl Renumber<'_> {
 
     /// SQL text, which names types and relations by their numbers.
     fn text(&self, text: String) -> String {
-        let text = stored_oids::with_names(&text, &|oid, _| (self.id)(oid).to_string()).into_owned();
+        let renumbered = |oid: u32, ty: &DataType| {
+            let array = if matches!(ty, DataType::RegType) { oid & row_type::ARRAY } else { 0 };
+            ((self.id)(oid & !array) | array).to_string()
+        };
+        let text = stored_oids::with_names(&text, &renumbered).into_owned();
         self.marked(self.marked(self.marked(text, TYPE), ROUTINE_MARK), collation::MARK)
     }
 
