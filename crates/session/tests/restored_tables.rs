@@ -135,3 +135,12 @@ async fn constants_name_their_objects_after_a_restore() {
     saved.connect("other").await;
     assert_eq!(saved.row("insert into u default values returning r = 't[]'::regtype").await, "t");
 }
+
+#[tokio::test]
+async fn a_restore_makes_no_second_type_of_a_name() {
+    let mut saved =
+        Saved::new("types", "create type e as enum ('a'); create table t (); create table u (v e)").await;
+    saved.run("drop table t, u; drop type e; create type t as enum ('a'); create table e ()").await;
+    saved.fails("restore table t from PLACE", "42710").await;
+    saved.fails("restore table u from PLACE", "42710").await;
+}

@@ -19,7 +19,7 @@ use crate::notes::{Notes, Part};
 use crate::object::Object;
 use crate::objects::is_derived;
 use crate::role::{Attributes, RoleDesc, RoleId, Roles};
-use crate::snapshot::CatalogSnapshot;
+use crate::snapshot::{CatalogSnapshot, Relation};
 use crate::store::{CatalogChange, Descriptor};
 
 /// Bytes of a name.
@@ -123,6 +123,7 @@ impl Landing {
         if let Wanted::Tables { tables, rename, .. } = wanted {
             let new_name = rename.as_ref().and_then(|(_, name)| Some((*tables.first()?, name.as_str())));
             landing.find_names(now, new_name)?;
+            landing.check_type_names(now)?;
         }
         landing.choice.notices.extend(lay_apart(&mut landing.descriptors, wanted, now));
         landing.note_publications(carried, now);
@@ -239,6 +240,31 @@ impl Landing {
                     free(head.schema, &mut head.name);
                 }
                 Descriptor::Database(_) | Descriptor::Schema(_) | Descriptor::Object(_) => {}
+            }
+        }
+        Ok(())
+    }
+
+    /// Refuses a second type of one name. A table or a view is the type of its rows, too.
+    fn check_type_names(&self, now: &CatalogSnapshot) -> Result<()> {
+        for descriptor in &self.descriptors {
+            let (schema, name) = match descriptor {
+                Descriptor::Table(table) => (table.schema, &table.name),
+                Descriptor::Object(o @ (Object::View(_) | Object::Type(_))) => {
+                    (o.head().schema, &o.head().name)
+                }
+                _ => continue,
+            };
+            let Some(schema) = self.choice.there.get(&schema.0).copied().map(SchemaId) else { continue };
+            let has_rows = matches!(
+                now.relation_in(schema, name),
+                Some(Relation::Table(_) | Relation::Object(Object::View(_)))
+            );
+            if has_rows || now.type_in(schema, name).is_some() {
+                return Err(SqlError::new(
+                    SqlState::DUPLICATE_OBJECT,
+                    format!("type \"{name}\" already exists"),
+                ));
             }
         }
         Ok(())
