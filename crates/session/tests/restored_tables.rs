@@ -144,3 +144,17 @@ async fn a_restore_makes_no_second_type_of_a_name() {
     saved.fails("restore table t from PLACE", "42710").await;
     saved.fails("restore table u from PLACE", "42710").await;
 }
+
+#[tokio::test]
+async fn an_empty_database_keeps_its_slots_and_extensions() {
+    let mut saved = Saved::new("slots", "create table t (id int primary key)").await;
+    saved.run("create database other").await;
+    saved.connect("other").await;
+    saved.run("create extension hstore").await;
+    saved.run("select pg_create_logical_replication_slot('s', 'test_decoding')").await;
+    saved.run("restore database defaultdb from PLACE into other").await;
+    saved.run("insert into t values (2)").await;
+    let changes = saved.run("select data from pg_logical_slot_get_changes('s', null, null)").await;
+    assert!(changes.contains("id[integer]:2"), "{changes}");
+    assert_eq!(saved.row("select count(*) from pg_extension where extname = 'hstore'").await, "1");
+}

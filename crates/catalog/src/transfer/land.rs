@@ -12,7 +12,7 @@ use super::families::lay_apart;
 use super::renumber::Renumber;
 use super::roles::{addition, successor, with_addition};
 use super::{Carried, Wanted};
-use crate::descriptor::{TableDesc, TableRef};
+use crate::descriptor::{DatabaseDesc, TableDesc, TableRef};
 use crate::foreign_key::ForeignKeyDesc;
 use crate::ids::{DatabaseId, FIRST_USER_OID, SchemaId, TableId};
 use crate::notes::{Notes, Part};
@@ -270,7 +270,7 @@ impl Landing {
         Ok(())
     }
 
-    /// Names the existing publications that will have restored tables. A restore logs no changes.
+    /// Names the existing slots and publications that will have restored tables. A restore logs no changes.
     fn note_publications(&mut self, carried: &Carried, now: &CatalogSnapshot) {
         let there = |id: u32| self.choice.there.get(&id).copied();
         let homes = self.descriptors.iter().filter_map(|descriptor| match descriptor {
@@ -281,6 +281,10 @@ impl Landing {
         let schemas: BTreeSet<SchemaId> = homes.iter().filter_map(|id| there(id.0).map(SchemaId)).collect();
         let database = |id: &SchemaId| there(carried.snapshot.schema_by_id(*id)?.database.0).map(DatabaseId);
         let databases: BTreeSet<DatabaseId> = homes.iter().filter_map(database).collect();
+        let slots = databases.iter().filter_map(|id| now.database_by_id(*id)).flat_map(|d| d.logged_slots());
+        self.choice
+            .notices
+            .extend(slots.map(|(name, _)| format!("slot \"{name}\" does not send the restored rows")));
         let publications = databases.into_iter().flat_map(|database| now.publications(database));
         let covering =
             publications.filter(|p| p.all_tables || p.schemas.iter().any(|id| schemas.contains(id)));
@@ -440,7 +444,10 @@ impl Landing {
         for descriptor in descriptors {
             let old = descriptor.id();
             let is_there = choice.replaced.contains(&old);
-            let descriptor = renumber.descriptor(descriptor);
+            let descriptor = match renumber.descriptor(descriptor) {
+                Descriptor::Database(database) => Descriptor::Database(with_present(&database, now)),
+                other => other,
+            };
             next.push((descriptor.id(), Some(descriptor.clone()), None));
             changes.push(match descriptor {
                 Descriptor::Database(d) if is_there => CatalogChange::ReplaceDatabase(d),
@@ -459,6 +466,20 @@ impl Landing {
         let tables = tables.into_iter().map(|(old, new)| (old, made(new))).collect();
         Landed { changes, tables, snapshot, databases, roles, oids: ids, numbers: new, additions }
     }
+}
+
+/// A restored database with the slots and extensions of the empty one that it fills. The backup's slots stay behind.
+fn with_present(database: &DatabaseDesc, now: &CatalogSnapshot) -> DatabaseDesc {
+    let Some(present) = now.database_by_id(database.id) else { return database.with_logged_slots(&[]) };
+    let mut merged = database.with_logged_slots(&present.logged_slots());
+    for (name, schema) in &present.notes.extensions {
+        if !merged.notes.extensions.contains_key(name) {
+            merged.notes.extensions.insert(name.clone(), *schema);
+            let owner = present.notes.extension_owners.get(name);
+            merged.notes.extension_owners.extend(owner.map(|owner| (name.clone(), *owner)));
+        }
+    }
+    merged
 }
 
 /// `true` if a restrictive policy of the descriptor names the role.
