@@ -158,3 +158,19 @@ async fn an_empty_database_keeps_its_slots_and_extensions() {
     assert!(changes.contains("id[integer]:2"), "{changes}");
     assert_eq!(saved.row("select count(*) from pg_extension where extname = 'hstore'").await, "1");
 }
+
+#[tokio::test]
+async fn undrop_binds_no_part_to_a_namesake() {
+    let schema = "create schema s; create table s.p (id serial primary key);
+        create table c (a int references s.p, n int default nextval('s.p_id_seq'));
+        create table d (a int references s.p, b int)";
+    let mut saved = Saved::new("undrop", schema).await;
+    saved.run("set search_path = public, s").await;
+    saved.run("drop table s.p cascade").await;
+    saved.run("create table public.p (id int primary key); create sequence s.p_id_seq").await;
+    saved.run("alter table d rename a to x; alter table d rename b to a").await;
+    saved.run("undrop table s.p").await;
+    let keys = "select count(*), min(confrelid::regclass::text) from pg_constraint where contype = 'f'";
+    assert_eq!(saved.row(keys).await, "1 | s.p");
+    assert_eq!(saved.row("select count(*) from pg_attrdef where adrelid = 'c'::regclass").await, "0");
+}

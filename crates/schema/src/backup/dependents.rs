@@ -14,6 +14,7 @@ use meridian_datum::{Datum, Result};
 use meridian_introspection::{CatalogFunction, identified, virtual_rows};
 
 use super::load::wanted;
+use super::qualified::Qualified;
 use crate::DdlServices;
 
 /// The dependents of the tables of a restore.
@@ -65,7 +66,13 @@ impl Dependents<'_> {
                 continue;
             };
             match self.part(old, table, part)? {
-                Some(lost) => found.push(lost),
+                Some(lost) => match self.taken_name(old, table, part, &lost.statement) {
+                    Some(name) => {
+                        let why = format!("\"{name}\" names something else now. It was: {}", lost.statement);
+                        self.leave_out((id, part), &why);
+                    }
+                    None => found.push(lost),
+                },
                 None => self.leave_out((id, part), "make it again"),
             }
         }
@@ -156,6 +163,35 @@ impl Dependents<'_> {
         })
     }
 
+    /// A name in the statement of a part that now means another column of `table`, or another sequence.
+    fn taken_name(&self, old: &TableDesc, table: &TableDesc, part: Part, statement: &str) -> Option<String> {
+        let words: Vec<&str> = statement.split(|c: char| !c.is_alphanumeric() && c != '_').collect();
+        let is_named = |name: &str| match name.chars().all(|c| c.is_alphanumeric() || c == '_') {
+            true => words.contains(&name),
+            false => statement.contains(&quote_ident(name)),
+        };
+        // The statement of a default has its column's present name, and names no other.
+        let has_old_names = old.id == table.id && !matches!(part, Part::Default(_));
+        for column in old.columns.iter().filter(|column| has_old_names && is_named(&column.name)) {
+            let is_own = old
+                .foreign_keys
+                .iter()
+                .all(|key| part != Part::Constraint(key.oid) || key.columns.contains(&column.id));
+            if is_own && table.columns.iter().any(|other| other.name == column.name && other.id != column.id)
+            {
+                return Some(column.name.clone());
+            }
+        }
+        let then = self.carried.snapshot();
+        old.references().into_iter().filter(|reference| reference.from.1 == part).find_map(|reference| {
+            let head = &then.sequence(reference.to.0)?.head;
+            match self.now.relation_in(head.schema, &head.name)? {
+                Relation::Object(same) if same.id() == head.id => None,
+                _ => Some(head.name.clone()),
+            }
+        })
+    }
+
     /// The table of the present that has the name of an earlier one.
     fn namesake(&self, old: &TableDesc) -> Option<&TableRef> {
         let schema = self.carried.snapshot().schema_by_id(old.schema)?;
@@ -216,7 +252,7 @@ impl Dependents<'_> {
             return Ok(None);
         };
         let key = [then.schema_name(old), &old.name, &policy.name].map(Datum::from);
-        let rows = virtual_rows(&view, then, &*self.services.session)?;
+        let rows = virtual_rows(&view, then, &Qualified(&*self.services.session))?;
         let Some([.., kind, _, command, using, check]) =
             rows.iter().find(|row| row.starts_with(&key)).map(Vec::as_slice)
         else {
@@ -245,8 +281,8 @@ impl Dependents<'_> {
 
     /// Calls one of the functions that print definitions, on the earlier catalog.
     fn print(&self, function: CatalogFunction, args: &[Datum]) -> Result<String> {
-        let (then, session) = (self.carried.snapshot(), &*self.services.session);
-        let text = meridian_introspection::evaluate(function, args, then, session, meridian_plan::pretty)?;
+        let (then, session) = (self.carried.snapshot(), Qualified(&*self.services.session));
+        let text = meridian_introspection::evaluate(function, args, then, &session, meridian_plan::pretty)?;
         Ok(text.as_str().unwrap_or_default().to_owned())
     }
 

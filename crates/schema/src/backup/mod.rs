@@ -12,6 +12,7 @@
 //! | `mod.rs` | `BACKUP`, `RESTORE`, `UNDROP TABLE`: choosing, and waiting for the job |
 //! | `names.rs` | what names mean, here and in a backup |
 //! | `dependents.rs` | the objects that CASCADE took along with a table |
+//! | `qualified.rs` | the session that prints their definitions |
 //! | `lost_parts.rs` | the job that gives other tables their parts back |
 //! | `pick.rs` | which backup of a folder a statement means |
 //! | `keys.rs` | master keys, the keys of new chains, `ALTER BACKUP` |
@@ -50,6 +51,7 @@ mod ownership;
 mod patience;
 mod pick;
 mod pins;
+mod qualified;
 mod relocation;
 mod rows;
 mod schedule;
