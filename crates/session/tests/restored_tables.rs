@@ -174,3 +174,14 @@ async fn undrop_binds_no_part_to_a_namesake() {
     assert_eq!(saved.row(keys).await, "1 | s.p");
     assert_eq!(saved.row("select count(*) from pg_attrdef where adrelid = 'c'::regclass").await, "0");
 }
+
+#[tokio::test]
+async fn a_key_to_partitions_by_regclass_still_matches() {
+    let schema = "create table r (); create table p (c regclass primary key) partition by list (c);
+        create table p0 partition of p default; create table child (c regclass references p);
+        insert into p values ('r'); insert into child values ('r')";
+    let mut saved = Saved::new("regclass", schema).await;
+    saved.run("restore database defaultdb from PLACE into other").await;
+    saved.connect("other").await;
+    assert_eq!(saved.row("select count(*) from child join p using (c)").await, "1");
+}

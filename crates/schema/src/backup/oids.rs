@@ -1,10 +1,11 @@
 //! Stored values of `regclass` and similar types in a restored database, whose objects have new oids.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use meridian_catalog::{
-    CatalogSnapshot, ColumnDesc, DatabaseId, Landed, Object, PartitionKey, TableDesc, TableRef, row_type,
+    CatalogSnapshot, ColumnDesc, ColumnId, DatabaseId, Landed, Object, PartitionKey, TableDesc, TableId,
+    TableRef, row_type,
 };
 use meridian_datum::large::StandIn;
 use meridian_datum::plain::text_search::{naming, oid_in};
@@ -102,15 +103,46 @@ fn has_names(ty: &DataType) -> bool {
     }
 }
 
-/// `true` if the column may decide a row's partition. A restored row cannot move to another one.
-fn is_partition_key(catalog: &CatalogSnapshot, table: &TableDesc, column: &ColumnDesc) -> bool {
-    let Some(parent) = catalog.partitioned_parent(table) else { return false };
+/// `true` if the table's own partition key may read the column.
+fn is_partition_key(table: &TableDesc, column: &str) -> bool {
     let reads = |key: &PartitionKey| match key {
-        PartitionKey::Column(id) => parent.columns[parent.ordinal(*id)].name == column.name,
-        PartitionKey::Expression { text, .. } => text.contains(&column.name),
+        PartitionKey::Column(id) => table.columns[table.ordinal(*id)].name == column,
+        PartitionKey::Expression { text, .. } => text.contains(column),
     };
-    parent.partitioning.iter().any(|own| own.keys.iter().any(reads))
-        || is_partition_key(catalog, parent, column)
+    table.partitioning.iter().any(|own| own.keys.iter().any(reads))
+}
+
+/// `true` if the column's values must stay. A restored row cannot move to another partition, and the columns that keys
+/// tie to a partition key must go on matching it.
+fn keeps_numbers(catalog: &CatalogSnapshot, table: &TableDesc, column: &ColumnDesc) -> bool {
+    let (mut open, mut seen) = (vec![(table.id, column.name.clone())], BTreeSet::new());
+    while let Some((id, name)) = open.pop() {
+        let Some(table) = catalog.table(id).filter(|_| seen.insert((id, name.clone()))) else { continue };
+        let Some(own) = table.columns.iter().find(|c| c.name == name).map(|c| c.id) else { continue };
+        if is_partition_key(table, &name) {
+            return true;
+        }
+        let mut relatives: Vec<TableId> = catalog.partition_tree(id).iter().map(|below| below.id).collect();
+        relatives.extend(table.partition.as_ref().map(|of| of.parent));
+        if table.primary.columns.iter().any(|part| part.column == own) {
+            relatives.extend(table.interleave.map(|nesting| nesting.parent));
+            relatives.extend(catalog.children(id).map(|nested| nested.id));
+        }
+        open.extend(relatives.into_iter().map(|id| (id, name.clone())));
+        let mut follow = |from: &[ColumnId], other: &TableDesc, to: &[ColumnId]| {
+            let tied = from.iter().zip(to).filter(|(from, _)| **from == own);
+            open.extend(tied.map(|(_, to)| (other.id, other.columns[other.ordinal(*to)].name.clone())));
+        };
+        for key in &table.foreign_keys {
+            if let Some(parent) = catalog.table(key.parent) {
+                follow(&key.columns, parent, &key.referenced);
+            }
+        }
+        for (child, key) in catalog.keys_to(id) {
+            follow(&key.referenced, child, &key.columns);
+        }
+    }
+    false
 }
 
 /// A table with columns that name objects.
@@ -135,7 +167,7 @@ impl Renumbering {
         let mut tables = Vec::new();
         for table in all {
             let every: Vec<usize> = (0..table.columns.len()).collect();
-            let names = |c: &ColumnDesc| has_names(&c.ty) && !is_partition_key(catalog, table, c);
+            let names = |c: &ColumnDesc| has_names(&c.ty) && !keeps_numbers(catalog, table, c);
             let ordinals: Vec<usize> =
                 every.iter().copied().filter(|at| names(&table.columns[*at])).collect();
             if !ordinals.is_empty() {
