@@ -386,6 +386,17 @@ impl ColumnPlan {
                 Ok(if exceeds(rule, new, current) { new } else { current }.clone())
             }
             MergeRule::Set => Ok(merge_sets(old, new, current)),
+            // A difference from NaN or an infinity is no number.
+            MergeRule::Counter if matches!(old, Datum::Numeric(old) if !old.is_finite()) => {
+                if same_value(old, current) {
+                    Ok(new.clone())
+                } else if same_value(old, new) {
+                    Ok(current.clone())
+                } else {
+                    let message = "the write has seen no finite value of a counter that has changed since";
+                    Err(SqlError::new(SqlState::NUMERIC_VALUE_OUT_OF_RANGE, message))
+                }
+            }
             _ => evaluate(stmt, self.combine.as_ref().map_err(SqlError::clone)?, &values).await,
         }
     }
