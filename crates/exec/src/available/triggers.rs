@@ -11,6 +11,7 @@ use super::guards::Guard;
 use super::reconcile::bounded;
 use crate::context::{Environment, Statement};
 use crate::dml::{TableRow, Triggers};
+use crate::table::TableWriter;
 use crate::{Deferred, sql_error};
 
 /// One row's change. An insertion has no old row, and a deletion no new one.
@@ -35,7 +36,7 @@ impl RowChange<'_> {
 /// The answer of triggers that have accepted a change.
 #[derive(Default)]
 pub(super) struct Accepted {
-    /// The row as the BEFORE triggers have left it; `None` if the table has no triggers.
+    /// The row to store; `None` if the table has no triggers.
     pub(super) row: Option<TableRow>,
     /// They have run a statement that writes.
     pub(super) has_written: bool,
@@ -47,7 +48,8 @@ pub(super) fn has_row_triggers(table: &TableDesc, event: TriggerEvent) -> bool {
 }
 
 impl Guard {
-    /// Runs the table's row triggers as the author, and undoes their writes.
+    /// Runs the table's row triggers as the author, and undoes their writes. The changes that BEFORE triggers make to
+    /// the row count only with an `editor`, which completes that row.
     ///
     /// # Errors
     /// Those of the triggers, and 55000 if one skips the row.
@@ -56,6 +58,7 @@ impl Guard {
         stmt: &Statement,
         table: &TableRef,
         change: RowChange<'_>,
+        editor: Option<&TableWriter>,
     ) -> Result<Accepted> {
         if !has_row_triggers(table, change.event()) {
             return Ok(Accepted::default());
@@ -66,7 +69,7 @@ impl Guard {
         let Some(triggers) = Triggers::of(&own, table) else { return Ok(Accepted::default()) };
         own.turn.clone_from(&stmt.turn);
         let (savepoint, settings) = (stmt.txn.savepoint(), own.session.mark_settings());
-        let row = bounded(stmt, Box::pin(fire(&own, table, &triggers, change))).await;
+        let row = bounded(stmt, Box::pin(fire(&own, table, &triggers, change, editor))).await;
         own.session.restore_settings(&settings);
         stmt.txn.rollback_to(savepoint).await.map_err(sql_error)?;
         stmt.txn.release(savepoint);
@@ -82,7 +85,7 @@ impl Guard {
         table: &TableRef,
         change: RowChange<'_>,
     ) -> Result<()> {
-        match self.ask_triggers(stmt, table, change).await {
+        match self.ask_triggers(stmt, table, change, None).await {
             Err(error) if error.state.class() == "23" && error.table.is_some() && !is_raised(&error) => {
                 Ok(())
             }
@@ -102,12 +105,19 @@ async fn fire(
     table: &TableDesc,
     triggers: &Triggers,
     change: RowChange<'_>,
+    editor: Option<&TableWriter>,
 ) -> Result<TableRow> {
     let (event, RowChange { old, new, assigned }) = (change.event(), change);
-    let Some(row) = triggers.before(stmt, event, old, new.cloned(), assigned).await? else {
+    let Some(mut row) = triggers.before(stmt, event, old, new.cloned(), assigned).await? else {
         let message = format!("a trigger of table \"{}\" skips the row that the write meets", table.name);
         return Err(SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message));
     };
+    // AFTER triggers judge the row that will be stored, with its generated columns.
+    match (editor, new) {
+        (Some(writer), _) => writer.complete(&mut row)?,
+        (None, Some(new)) => row.clone_from(new),
+        (None, None) => {}
+    }
     let (old, new) = (old.map(from_ref).unwrap_or_default(), new.map(|_| from_ref(&row)).unwrap_or_default());
     triggers.after(stmt, event, old, new, assigned).await?;
     stmt.settle().await?;

@@ -42,7 +42,7 @@ impl TableTurn<'_> {
             for guard in &guards {
                 guard.check_merged(self.stmt, &new).await?;
                 // The write lacks the effects that the triggers have for an update.
-                if Box::pin(guard.ask_triggers(self.stmt, table, change)).await?.has_written {
+                if Box::pin(guard.ask_triggers(self.stmt, table, change, None)).await?.has_written {
                     return Err(self.duplicate(&current));
                 }
             }
@@ -123,7 +123,7 @@ impl TableTurn<'_> {
         merger.merge(self.stmt, change, &mut proposed, self.turn, &mut Vec::new()).await?;
         let (proposed, assigned) = (merger.finish(proposed, self.turn)?, self.ordinals(&[&set.new]));
         let change = RowChange { old: Some(current), new: Some(&proposed), assigned: &assigned };
-        let accepted = guard.ask_triggers(self.stmt, table, change).await?;
+        let accepted = guard.ask_triggers(self.stmt, table, change, Some(&*merger.writer)).await?;
         let Some(edited) = accepted.row else { return Ok(()) };
         let is_edited = |at: usize| !same_value(&edited[at], &proposed[at]);
         // The effects of the insertion's triggers stand in for those of the update's, and are listed.
