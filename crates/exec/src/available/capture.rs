@@ -82,7 +82,7 @@ async fn compare(
             || SqlError::unsupported(format!("table \"{}\" in an available transaction", table.name));
         let (layout, reader) = (Stamping::of(table).ok_or_else(ordinary)?, row_reader(&stmt.catalog, table)?);
         let mut differences =
-            Differences { table, layout: &layout, is_plain, rows: Vec::new(), moves: BTreeMap::new() };
+            Differences { table, layout: &layout, form, rows: Vec::new(), moves: BTreeMap::new() };
         for keys in keys.chunks(WRITE_ROWS.piece_of(keys.len())) {
             let old = read_rows(&before, table, &reader, keys, Locking::PLAIN).await?;
             let new = read_rows(stmt, table, &reader, keys, Locking::PLAIN).await?;
@@ -94,7 +94,7 @@ async fn compare(
                 }
             }
         }
-        let rows = differences.finish(stmt, &used.authors.lock(), form)?;
+        let rows = differences.finish(stmt, &used.authors.lock())?;
         if !rows.is_empty() {
             // A column that is being added may get its rule or its default later.
             let known = table.columns.iter().filter(|c| !c.hidden).map(|c| c.id.0 + 1).max();
@@ -147,8 +147,8 @@ fn check_size(bytes: usize) -> Result<()> {
 struct Differences<'a> {
     table: &'a TableDesc,
     layout: &'a Stamping,
-    /// Older nodes may apply the write. It has no intents then, and a change of key is a deletion and an insertion.
-    is_plain: bool,
+    /// A plain write has no intents, and its change of key is a deletion and an insertion.
+    form: WriteForm,
     /// Each record with the key of the old row that it deletes, if any.
     rows: Vec<(Option<Values>, RowRecord)>,
     /// The new keys and values of the rows that have moved, by their old keys.
@@ -164,7 +164,7 @@ impl Differences<'_> {
         let (has_moved, mut bytes) = (!intent.moved_from.is_empty(), 0);
         let columns = || layout.columns.iter().filter(|column| !self.table.columns[column.ordinal].hidden);
         let is_assigned = |id: u32| stamps.columns.get(&id) == Some(&OPEN);
-        if let Some(moved) = new.take_if(|_| has_moved && !self.is_plain) {
+        if let Some(moved) = new.take_if(|_| has_moved && self.form != WriteForm::Plain) {
             let assigned = columns().filter(|column| is_assigned(column.id));
             let values: Values =
                 assigned.map(|column| (column.id, value_bytes(&moved[column.ordinal]))).collect();
@@ -178,7 +178,10 @@ impl Differences<'_> {
             seen: old.map(|old| StampsRecord::of(&old[layout.ordinal])).transpose()?,
             deletes: old.is_some() && (inserts || new.is_none()),
             inserts,
-            upsert: intent.upsert.filter(|_| !self.is_plain),
+            upsert: intent.upsert.filter(|_| self.form != WriteForm::Plain),
+            combined: old
+                .filter(|_| self.form == WriteForm::Guarded)
+                .and_then(|old| layout.combined_sum(old)),
             ..RowRecord::default()
         };
         row.seen.iter_mut().flat_map(|seen| &mut seen.siblings).for_each(|sibling| sibling.value.clear());
@@ -198,8 +201,8 @@ impl Differences<'_> {
     }
 
     /// Turns the deletions of the rows that have moved into updates, and names the authors.
-    fn finish(mut self, stmt: &Statement, authors: &Authors, form: WriteForm) -> Result<Vec<RowRecord>> {
-        if self.is_plain {
+    fn finish(mut self, stmt: &Statement, authors: &Authors) -> Result<Vec<RowRecord>> {
+        if self.form == WriteForm::Plain {
             return Ok(self.rows.into_iter().map(|(_, row)| row).collect());
         }
         let mut rows = Vec::with_capacity(self.rows.len());
@@ -211,7 +214,7 @@ impl Differences<'_> {
                     let (seen, mut old) = (row.seen.take(), std::mem::take(&mut row.old));
                     old.retain(|id, _| new.contains_key(id));
                     // A row that has come back must not follow a former parent of that key once more.
-                    if moves_to == key && form != WriteForm::Guarded {
+                    if moves_to == key && self.form != WriteForm::Guarded {
                         moves_to.clear();
                     }
                     rows.push(RowRecord {
@@ -221,6 +224,7 @@ impl Differences<'_> {
                         new,
                         moves_to,
                         authors: of_old_row,
+                        combined: row.combined.take(),
                         ..RowRecord::default()
                     });
                     row.deletes = false;

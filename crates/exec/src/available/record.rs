@@ -86,6 +86,9 @@ pub(super) struct RowRecord {
     /// The table has triggers for this action, and triggers have written rows of the write.
     #[prost(bool, tag = "10")]
     pub(super) has_triggered: bool,
+    /// The [`combined_sum`](super::Stamping::combined_sum) of the old row. Only in a guarded write.
+    #[prost(fixed32, optional, tag = "11")]
+    pub(super) combined: Option<u32>,
 }
 
 impl WriteRecord {

@@ -83,11 +83,14 @@ impl<'a> TableTurn<'a> {
         let as_seen = merger.fill(current.clone(), &row.old)?;
         let differs = |at: usize| !same_value(&as_seen[at], &current[at]);
         let has_news = stamps.has_news_for(&seen) || (0..current.len()).any(differs);
+        // The row may also lack a change that the write saw, and that was rejected.
+        let has_changed = has_news
+            || seen.has_news_for(&stamps)
+            || row.combined.is_some() && row.combined != merger.layout.combined_sum(&current);
         let (table, privilege) =
             (merger.table(), if row.deletes { Privileges::DELETE } else { Privileges::UPDATE });
         let mut guards = Vec::new();
-        // The row may also lack a change that the write saw, and that was rejected.
-        if has_news || seen.has_news_for(&stamps) || self.write.has_new_guards(stmt, table, row, privilege)? {
+        if has_changed || self.write.has_new_guards(stmt, table, row, privilege)? {
             guards = self.guards(row, privilege, Deed::Change)?;
             // A plain write has no settings. Its origin has checked the policies that read no unseen change.
             if self.write.is_plain() && stamps.born == seen.born {

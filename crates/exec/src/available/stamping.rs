@@ -62,6 +62,14 @@ impl Stamping {
         self.key_ids.iter().zip(&self.key).map(|(id, at)| (*id, value_bytes(&row[*at]))).collect()
     }
 
+    /// A checksum of the values whose rules combine; `None` without such columns. Their stamps are only the greatest
+    /// ones, and so hide an earlier change that commits first.
+    pub(super) fn combined_sum(&self, row: &[Datum]) -> Option<u32> {
+        self.columns.iter().filter(|column| column.combines()).fold(None, |sum: Option<u32>, column| {
+            Some(crc32c::crc32c_append(sum.unwrap_or_default(), &value_bytes(&row[column.ordinal])))
+        })
+    }
+
     /// Sorts the sets of a new or changed row, and stamps it. An assignment counts even if the value stays, because it
     /// must win over earlier writes and replace siblings.
     pub(crate) fn stamp(
