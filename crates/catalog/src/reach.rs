@@ -11,7 +11,9 @@ use crate::RoutineVolatility;
 use crate::descriptor::TableDesc;
 use crate::directory::of_name;
 use crate::ids::{ObjectId, TableId};
+use crate::notes::Part;
 use crate::object::{CastDesc, Object};
+use crate::references::of_text;
 use crate::snapshot::CatalogSnapshot;
 
 /// The tables that a routine names, itself or through views and other routines.
@@ -126,6 +128,20 @@ impl CatalogSnapshot {
         let follow = || Ok::<_, Infallible>(self.follow_names(Reach::default(), vec![routine], false));
         let Ok(reach) = self.derived.get_or_make((routine.0, 0), follow);
         reach
+    }
+
+    /// The permanent routines and views that a stored text may run, together with those of the `named` objects.
+    pub fn definitions_behind(
+        &self,
+        text: &str,
+        named: impl Iterator<Item = ObjectId>,
+    ) -> BTreeSet<ObjectId> {
+        let in_text = of_text((ObjectId(0), Part::Whole), text).map(|reference| reference.to.0);
+        let mut all = BTreeSet::new();
+        for id in named.chain(in_text) {
+            all.extend(self.reach(id).definitions.iter().copied().filter(|id| !id.is_temporary()));
+        }
+        all
     }
 
     /// `true` if the routine may write, or read a temporary relation. A job's read-only snapshot allows neither.

@@ -10,11 +10,11 @@ use meridian_datum::{Datum, Result, SqlError, SqlState};
 use meridian_plan::needs::{Access, Need};
 use prost::Message;
 
-use super::guards::guards_sum;
 use super::intent::Intent;
 use super::record::{RowRecord, Values, WriteRecord};
 use super::rights::Right;
 use super::stamping::Stamping;
+use super::sums::{guards_sum, view_sum};
 use crate::changes::Written;
 use crate::context::Statement;
 
@@ -87,6 +87,9 @@ pub(super) struct Author {
     /// The [`guards_sum`] that the statement has passed.
     #[prost(fixed32, tag = "10")]
     pub(super) guards: u32,
+    /// The [`view_sum`] of each of the `views`.
+    #[prost(fixed32, repeated, tag = "11")]
+    view_sums: Vec<u32>,
 }
 
 impl Author {
@@ -97,7 +100,14 @@ impl Author {
     /// The author of a foreign key's action that this one's statement has caused.
     pub(super) fn acting_on(&self, catalog: &CatalogSnapshot, table: &TableDesc) -> Author {
         let user = Role::named(catalog, &table.owner, true);
-        Author { user, view_owner: None, views: Vec::new(), is_replica: false, ..self.clone() }
+        Author {
+            user,
+            view_owner: None,
+            views: Vec::new(),
+            view_sums: Vec::new(),
+            is_replica: false,
+            ..self.clone()
+        }
     }
 
     /// Records the present values of the settings that it lacks.
@@ -166,7 +176,7 @@ impl WriteRecord {
         self.authors.is_empty()
     }
 
-    fn recorded_authors<'a>(
+    pub(super) fn recorded_authors<'a>(
         &'a self,
         row: &'a RowRecord,
         privilege: Privileges,
@@ -181,7 +191,7 @@ impl WriteRecord {
         authors.peek().is_some() && authors.all(|author| author.is_replica)
     }
 
-    /// `true` if other policies or triggers apply to an author of the row than at the write's origin.
+    /// `true` if other policies, views or triggers apply to an author of the row than at the write's origin.
     pub(super) fn has_new_guards(
         &self,
         stmt: &Statement,
@@ -190,7 +200,11 @@ impl WriteRecord {
         privilege: Privileges,
     ) -> Result<bool> {
         for author in self.recorded_authors(row, privilege).filter(|_| self.is_guarded) {
-            if guards_sum(stmt, table, author)? != author.guards {
+            let is_replaced =
+                |(view, sum): (&u32, &u32)| view_sum(&stmt.catalog, *view).is_some_and(|now| now != *sum);
+            if guards_sum(stmt, table, author)? != author.guards
+                || author.views.iter().zip(&author.view_sums).any(is_replaced)
+            {
                 return Ok(true);
             }
         }
@@ -299,7 +313,7 @@ impl Authors {
         let mut all = self.all.clone();
         for author in &mut all {
             if !is_guarded {
-                (author.is_replica, author.views, author.guards) = Default::default();
+                (author.is_replica, author.views, author.guards, author.view_sums) = Default::default();
             } else if !author.settings.is_empty() {
                 // AFTER triggers read their settings when the author is noted already.
                 author.add_settings(stmt, self.settings_read.iter().map(String::as_str));
@@ -343,6 +357,8 @@ impl Authors {
             views: written.iter().map(|access| access.object).filter(is_above).map(|view| view.0).collect(),
             ..Author::default()
         };
+        author.view_sums =
+            author.views.iter().map(|view| view_sum(catalog, *view).unwrap_or_default()).collect();
         if table.notes.security.enabled || !table.notes.triggers.is_empty() || !author.views.is_empty() {
             author.add_settings(stmt, self.settings_read.iter().map(String::as_str).chain(IMPLICIT_SETTINGS));
         }

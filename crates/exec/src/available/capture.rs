@@ -19,6 +19,7 @@ use super::intent::Intent;
 use super::legend::{SHOWN_BYTES, describe_columns};
 use super::record::{RowRecord, TableRecord, Values, WriteRecord, stamps_in, types_sum, value_bytes};
 use super::stamping::{OPEN, Stamping};
+use super::sums::triggers_sum;
 use super::table::{read_rows, row_reader};
 use crate::context::{Environment, Statement};
 use crate::dml::WRITE_ROWS;
@@ -108,6 +109,7 @@ async fn compare(
                 next_column,
                 rows,
                 columns: Vec::new(),
+                triggers: if write.is_guarded { triggers_sum(&stmt.catalog, table, false) } else { 0 },
             });
         }
     }

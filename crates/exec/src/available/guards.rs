@@ -4,9 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use meridian_catalog::{
-    Authority, Object, ObjectId, Part, PolicyCommand, Privileges, RoleId, TableDesc, TableRef,
-};
+use meridian_catalog::{Authority, Object, ObjectId, Part, PolicyCommand, Privileges, TableRef};
 use meridian_datum::{Datum, Input, Observer, Result, SqlError, SqlState};
 use meridian_plan::{
     Expr, PlanContext, PlannedPolicies, PlannedStatement, plan_policies, plan_view_conditions,
@@ -15,6 +13,7 @@ use meridian_tuning::tunable;
 use parking_lot::Mutex;
 
 use super::authors::Author;
+use super::sums::guards_sum;
 use super::table::evaluate;
 use crate::context::{Environment, Statement};
 use crate::foreign_keys::with_context;
@@ -64,31 +63,6 @@ struct Conditions {
     planned: Arc<PlannedStatement>,
     using: Vec<Expr>,
     checks: Vec<Expr>,
-}
-
-/// A checksum of the policies and the row triggers that apply to an author; 0 for none. Writes store it, so a change of
-/// its inputs makes turns check the rows of older writes again.
-pub(super) fn guards_sum(stmt: &Statement, table: &TableDesc, author: &Author) -> Result<u32> {
-    let mut sum = 0;
-    let mut add = |bytes: &[u8]| sum = crc32c::crc32c_append(sum, bytes) | 1;
-    for trigger in
-        table.notes.triggers.iter().filter(|t| t.is_of_rows && t.enabled.holds_for(author.is_replica))
-    {
-        add(&[trigger.oid, trigger.function.0, trigger.events].map(u32::to_be_bytes).concat());
-    }
-    let security = &table.notes.security;
-    let who = security.enabled.then(|| author.authority(stmt)).transpose()?;
-    if let Some(who) = who.filter(|who| who.is_policed_in(table)) {
-        add(b"policed");
-        let is_member = |role: &RoleId| *role == RoleId::PUBLIC || who.is_member(*role);
-        for policy in security.policies.iter().filter(|policy| policy.roles.iter().any(is_member)) {
-            add(&policy.oid.to_be_bytes());
-            for condition in [&policy.using, &policy.check] {
-                add(condition.as_ref().map_or("-", |sql| sql.text.as_str()).as_bytes());
-            }
-        }
-    }
-    Ok(sum)
 }
 
 impl Guards {
@@ -178,8 +152,12 @@ fn plan_conditions(
         };
         let name = format!("row-level security policy for table \"{}\"", table.name);
         let mut all = vec![conditions(name, SqlState::INSUFFICIENT_PRIVILEGE, policies)?];
-        for id in author.views.iter().filter(|_| deed == Deed::Change) {
+        for id in &author.views {
             let Some(Object::View(view)) = catalog.object(ObjectId(*id)) else {
+                // A new row is the one that has passed the view at the origin.
+                if deed == Deed::Insertion {
+                    continue;
+                }
                 return Err(SqlError::new(
                     SqlState::UNDEFINED_TABLE,
                     "a view that the write has used was dropped",

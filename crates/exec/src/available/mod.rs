@@ -21,6 +21,7 @@ mod record;
 mod rights;
 mod rows;
 mod stamping;
+mod sums;
 mod table;
 mod transfer;
 mod triggers;

@@ -53,6 +53,10 @@ pub(super) struct TableRecord {
     pub(super) types: u32,
     #[prost(message, repeated, tag = "7")]
     pub(super) columns: Vec<ColumnRecord>,
+    /// The [`triggers_sum`](super::sums::triggers_sum) that the actions of foreign keys have passed. Only in a guarded
+    /// write.
+    #[prost(fixed32, tag = "8")]
+    pub(super) triggers: u32,
 }
 
 /// Values by column id. Columns that a write leaves alone take no room, however large they are.

@@ -14,6 +14,7 @@ use super::guards::{Deed, Guard, Guards};
 use super::intent::Upsert;
 use super::legend::{Legend, row_json};
 use super::record::{RowRecord, TableRecord, Values, WriteRecord, stamps_in, stamps_of};
+use super::sums::triggers_sum;
 use super::table::{Change, Current, Outcomes, TableMerger};
 use super::transfer::{Transfer, directions};
 use super::triggers::RowChange;
@@ -90,7 +91,8 @@ impl<'a> TableTurn<'a> {
         let (table, privilege) =
             (merger.table(), if row.deletes { Privileges::DELETE } else { Privileges::UPDATE });
         let mut guards = Vec::new();
-        if has_changed || self.write.has_new_guards(stmt, table, row, privilege)? {
+        let has_new_guards = self.has_new_guards(row, privilege)?;
+        if has_changed || has_new_guards {
             guards = self.guards(row, privilege, Deed::Change)?;
             // A plain write has no settings. Its origin has checked the policies that read no unseen change.
             if self.write.is_plain() && stamps.born == seen.born {
@@ -201,8 +203,8 @@ impl<'a> TableTurn<'a> {
 
     /// Adds the row of an insertion that meets none.
     async fn add(&mut self, row: &RowRecord, new: TableRow, out: &mut Outcomes) -> Result<()> {
-        let (stmt, table) = (self.stmt, self.merger.table());
-        if self.write.has_new_guards(stmt, table, row, Privileges::INSERT)? {
+        let table = self.merger.table();
+        if self.has_new_guards(row, Privileges::INSERT)? {
             let guards = self.guards(row, Privileges::INSERT, Deed::Insertion)?;
             self.check(&guards, RowChange { old: None, new: Some(&new), assigned: &[] }).await?;
         }
@@ -260,6 +262,16 @@ impl<'a> TableTurn<'a> {
             }
         }
         Ok(())
+    }
+
+    /// `true` if the change of a row has passed other guards at the origin than those that apply now.
+    fn has_new_guards(&self, row: &RowRecord, privilege: Privileges) -> Result<bool> {
+        let (stmt, table) = (self.stmt, self.merger.table());
+        // The action of a foreign key has no author.
+        if self.write.is_guarded && self.write.recorded_authors(row, privilege).next().is_none() {
+            return Ok(triggers_sum(&stmt.catalog, table, false) != self.written.triggers);
+        }
+        self.write.has_new_guards(stmt, table, row, privilege)
     }
 
     /// The guards of the authors that have used a privilege on a row.
