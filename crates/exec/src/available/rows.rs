@@ -107,14 +107,21 @@ impl<'a> TableTurn<'a> {
         if step == Step::Change {
             let new = self.update(row, &seen, Current { row: current.clone(), stamps }).await?;
             let assigned = self.ordinals(&[&row.new, &row.moves_to]);
-            self.check(&guards, RowChange { old: Some(&current), new: Some(&new), assigned: &assigned })
-                .await?;
+            let change = RowChange { old: Some(&current), new: Some(&new), assigned: &assigned };
+            match has_new_guards {
+                true => Box::pin(self.check_anew(row, &guards, change)).await?,
+                false => self.check(&guards, change).await?,
+            }
             self.findings.own_rows.note(table, &new, &[&row.new, &row.moves_to], false);
             out.of(is_replicated).old.push(current);
             out.of(is_replicated).new.push(new);
             return Ok(true);
         }
-        self.check(&guards, RowChange { old: Some(&current), new: None, assigned: &[] }).await?;
+        let change = RowChange { old: Some(&current), new: None, assigned: &[] };
+        match has_new_guards {
+            true => Box::pin(self.check_anew(row, &guards, change)).await?,
+            false => self.check(&guards, change).await?,
+        }
         if has_news {
             self.findings.conflicts.push(Conflict::new(DELETED, table, &row.key, row_json(table, &current)));
         }
@@ -206,7 +213,8 @@ impl<'a> TableTurn<'a> {
         let table = self.merger.table();
         if self.has_new_guards(row, Privileges::INSERT)? {
             let guards = self.guards(row, Privileges::INSERT, Deed::Insertion)?;
-            self.check(&guards, RowChange { old: None, new: Some(&new), assigned: &[] }).await?;
+            Box::pin(self.check_anew(row, &guards, RowChange { old: None, new: Some(&new), assigned: &[] }))
+                .await?;
         }
         self.count(row, &Values::new(), &row.new)?;
         self.findings.own_rows.note(table, &new, &[&row.key, &row.new], false);
@@ -260,6 +268,33 @@ impl<'a> TableTurn<'a> {
             if self.write.is_guarded {
                 Box::pin(guard.ask_triggers_again(self.stmt, self.merger.table(), change)).await?;
             }
+        }
+        Ok(())
+    }
+
+    /// Like [`Self::check`], for guards that are newer than the write. It may lack the effects of their triggers.
+    async fn check_anew(
+        &mut self,
+        row: &RowRecord,
+        guards: &[Arc<Guard>],
+        change: RowChange<'_>,
+    ) -> Result<()> {
+        let (stmt, table, mut has_effects) = (self.stmt, self.merger.table(), false);
+        for guard in guards {
+            if let Some(new) = change.new {
+                guard.check_merged(stmt, new).await?;
+            }
+            if row.has_triggered {
+                has_effects |= guard.ask_triggers_again(stmt, table, change).await?;
+            } else if guard.ask_triggers(stmt, table, change, None).await?.has_effects {
+                let message =
+                    format!("the write lacks the effects of a newer trigger of table \"{}\"", table.name);
+                return Err(SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message));
+            }
+        }
+        // The effects of the older triggers stand in for those of the present ones.
+        if has_effects {
+            self.list(MERGED, row);
         }
         Ok(())
     }

@@ -40,6 +40,8 @@ pub(super) struct Accepted {
     pub(super) row: Option<TableRow>,
     /// They have run a statement that writes.
     pub(super) has_written: bool,
+    /// Such a statement has changed a row.
+    pub(super) has_effects: bool,
 }
 
 /// `true` if the table has a row trigger for the event, enabled or not.
@@ -73,23 +75,24 @@ impl Guard {
         own.session.restore_settings(&settings);
         stmt.txn.rollback_to(savepoint).await.map_err(sql_error)?;
         stmt.txn.release(savepoint);
-        let has_written = own.deferred.footprint(|footprint| footprint.may_hold_locks);
-        Ok(Accepted { row: Some(row?), has_written })
+        let (has_written, has_effects) =
+            own.deferred.footprint(|footprint| (footprint.may_hold_locks, footprint.has_new_writes));
+        Ok(Accepted { row: Some(row?), has_written, has_effects })
     }
 
     /// Like [`Guard::ask_triggers`], for a change whose triggers have run at the origin. Their second writes may collide
-    /// with their first ones, which meet all constraints at this turn anyway.
+    /// with their first ones, which meet all constraints at this turn anyway. Returns `true` if they have effects.
     pub(super) async fn ask_triggers_again(
         &self,
         stmt: &Statement,
         table: &TableRef,
         change: RowChange<'_>,
-    ) -> Result<()> {
+    ) -> Result<bool> {
         match self.ask_triggers(stmt, table, change, None).await {
             Err(error) if error.state.class() == "23" && error.table.is_some() && !is_raised(&error) => {
-                Ok(())
+                Ok(true)
             }
-            asked => asked.map(drop),
+            asked => asked.map(|accepted| accepted.has_effects),
         }
     }
 }
