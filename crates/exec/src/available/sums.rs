@@ -1,6 +1,6 @@
 //! Checksums of the definitions of guards. Writes store them, and a turn checks a row again if one has changed.
 
-use meridian_catalog::{CatalogSnapshot, Object, ObjectId, RoleId, TableDesc};
+use meridian_catalog::{CatalogSnapshot, Object, ObjectId, Part, RoleId, Sql, TableDesc};
 use meridian_datum::Result;
 
 use super::authors::Author;
@@ -19,19 +19,30 @@ impl Sum {
         self.0 = crc32c::crc32c_append(self.0, &number.to_be_bytes()).max(1);
     }
 
-    /// Adds a stored text, and the routines and views behind it and the `named` objects. Those keep their ids when
-    /// they are replaced.
+    /// The text has only numbered markers for its tables and columns.
+    fn add_sql(&mut self, sql: &Sql) {
+        self.add_text(&sql.text);
+        for (id, part) in &sql.refs {
+            self.add_number(id.0);
+            if let Part::Column(column) = part {
+                self.add_number(column.0);
+            }
+        }
+    }
+
+    /// Adds the routines and views behind a stored text and the `named` objects. Their ids outlast a replacement.
     fn add_code(&mut self, catalog: &CatalogSnapshot, text: &str, named: impl Iterator<Item = ObjectId>) {
-        self.add_text(text);
         for id in catalog.definitions_behind(text, named) {
             match catalog.object(id) {
                 Some(Object::Routine(routine)) => {
-                    self.add_text(&routine.code());
+                    match routine.bound_body() {
+                        Some(sql) => self.add_sql(sql),
+                        None => self.add_text(&routine.body),
+                    }
                     self.add_number(u32::from(routine.is_definer));
                 }
                 Some(Object::View(view)) => {
-                    self.add_text(&view.query.text);
-                    view.query.refs.iter().for_each(|(id, _)| self.add_number(id.0));
+                    self.add_sql(&view.query);
                     self.add_number(view.check_option.map_or(0, |option| option as u32));
                 }
                 _ => {}
@@ -50,6 +61,7 @@ pub(super) fn triggers_sum(catalog: &CatalogSnapshot, table: &TableDesc, is_repl
         trigger.columns.iter().for_each(|column| sum.add_number(column.0));
         trigger.arguments.iter().for_each(|argument| sum.add_text(argument));
         let condition = trigger.condition.as_deref().unwrap_or_default();
+        sum.add_text(condition);
         sum.add_code(catalog, condition, std::iter::once(trigger.function));
     }
     sum.0
@@ -67,7 +79,10 @@ pub(super) fn guards_sum(stmt: &Statement, table: &TableDesc, author: &Author) -
             sum.add_number(policy.oid);
             for condition in [&policy.using, &policy.check] {
                 match condition {
-                    Some(sql) => sum.add_code(&stmt.catalog, &sql.text, sql.refs.iter().map(|(id, _)| *id)),
+                    Some(sql) => {
+                        sum.add_sql(sql);
+                        sum.add_code(&stmt.catalog, &sql.text, sql.refs.iter().map(|(id, _)| *id));
+                    }
                     None => sum.add_text("-"),
                 }
             }
