@@ -20,6 +20,7 @@ mod change_routes;
 mod claims;
 mod collations;
 mod commit_timestamps;
+mod concurrent_ddl;
 mod constrain;
 mod contexts;
 mod conversions;

@@ -13,8 +13,12 @@ use meridian_types::Key;
 use rpds::RedBlackTreeSetSync;
 
 use super::apply::names_of;
-use super::{CatalogChange, CatalogError, CatalogStore, Descriptor, corrupt, descriptor_key};
+use super::{CatalogChange, CatalogError, CatalogStore, Descriptor, Holds, corrupt, descriptor_key};
+use crate::descriptor::TableDesc;
 use crate::ids::{DatabaseId, ObjectId, SchemaId, TableId};
+use crate::notes::Part;
+use crate::object::Object;
+use crate::references::Reference;
 use crate::role::RoleDesc;
 use crate::snapshot::CatalogSnapshot;
 
@@ -22,7 +26,7 @@ use crate::snapshot::CatalogSnapshot;
 enum Claim {
     /// Replaces or drops a descriptor.
     Changes(u32),
-    /// Refers to an object for the first time.
+    /// Refers to an object for the first time, or relies on it through one.
     Needs(u32),
     /// Drops a schema or a database.
     Closes(u32),
@@ -76,7 +80,7 @@ impl Claims {
                 _ => {}
             }
             if let Some((id, new)) = change.descriptor() {
-                claims.extend(claims_of(id, catalog.stored(id).as_ref(), new.as_ref()));
+                claims.extend(claims_of(id, catalog.stored(id).as_ref(), new.as_ref(), catalog));
             }
         }
         Claims(claims.into_iter().collect())
@@ -179,7 +183,7 @@ impl Claims {
             Claim::Name(..) | Claim::Role(_) => has(other),
             Claim::Reshapes(_) | Claim::Loads(_) | Claim::Awaits(_) | Claim::Misses(_) => false,
         };
-        let others = |id| claims_of(id, base.stored(id).as_ref(), newest.stored(id).as_ref());
+        let others = |id| claims_of(id, base.stored(id).as_ref(), newest.stored(id).as_ref(), newest);
         let has_other_role = |claim: &Claim| matches!(claim, Claim::Role(name) if base.roles().named(name) != newest.roles().named(name));
         if differing(base, newest).into_iter().flat_map(others).any(conflicts)
             || self.0.iter().any(has_other_role)
@@ -220,7 +224,12 @@ impl CatalogStore {
 }
 
 /// The claims of replacing one descriptor by another. `None` stands for one that does not exist.
-fn claims_of(id: u32, old: Option<&Descriptor>, new: Option<&Descriptor>) -> Vec<Claim> {
+fn claims_of(
+    id: u32,
+    old: Option<&Descriptor>,
+    new: Option<&Descriptor>,
+    catalog: &CatalogSnapshot,
+) -> Vec<Claim> {
     let names = |d: Option<&Descriptor>| -> BTreeSet<Claim> {
         d.into_iter().flat_map(names_of).map(|n| Claim::Name(n.parent, n.kind.stored_name(&n.name))).collect()
     };
@@ -231,7 +240,10 @@ fn claims_of(id: u32, old: Option<&Descriptor>, new: Option<&Descriptor>) -> Vec
     };
     let mut claims: Vec<Claim> = names(old).symmetric_difference(&names(new)).cloned().collect();
     let known = references(old);
-    claims.extend(references(new).iter().filter(|r| !known.contains(r)).map(|r| Claim::Needs(r.to.0.0)));
+    for reference in references(new).into_iter().filter(|r| !known.contains(r)) {
+        let further = new.map(|new| relied_on_through(reference, new, catalog)).unwrap_or_default();
+        claims.extend(further.into_iter().chain([reference.to.0]).map(|to| Claim::Needs(to.0)));
+    }
     let home = new.and_then(Descriptor::home).filter(|home| old.and_then(Descriptor::home) != Some(*home));
     claims.extend(home.map(|(_, home)| Claim::Enters(home)));
     claims.extend(old.map(|_| Claim::Changes(id)));
@@ -244,6 +256,41 @@ fn claims_of(id: u32, old: Option<&Descriptor>, new: Option<&Descriptor>) -> Vec
         claims.push(Claim::Closes(id));
     }
     claims
+}
+
+/// The objects behind a reference of `user` on which its rows depend. A change of such an object is planned for the
+/// users that it sees, and leaves the descriptors in between as they are.
+fn relied_on_through(reference: Reference, user: &Descriptor, catalog: &CatalogSnapshot) -> Vec<ObjectId> {
+    let shapes_values = match (user, reference.from.1) {
+        (Descriptor::Object(Object::Type(_)), _) => true,
+        (Descriptor::Table(_), Part::Column(_) | Part::Index(_)) => true,
+        (Descriptor::Table(table), Part::Default(id)) => {
+            table.columns.iter().any(|c| c.id == id && c.generated)
+        }
+        (Descriptor::Table(table), Part::Whole) if table.materialized.is_none() => {
+            if let Some(parent) = catalog.table(TableId(reference.to.0.0)) {
+                return ancestors(parent, catalog);
+            }
+            true
+        }
+        _ => false,
+    };
+    if shapes_values { Holds::of_values(reference.to.0, catalog).objects() } else { Vec::new() }
+}
+
+/// The tables of which a table is a partition or an heir, at any depth.
+fn ancestors(table: &TableDesc, catalog: &CatalogSnapshot) -> Vec<ObjectId> {
+    let (mut found, mut open) = (BTreeSet::new(), vec![table]);
+    while let Some(below) = open.pop() {
+        let parents =
+            below.partition.iter().map(|of| of.parent).chain(below.notes.lineage.parents.iter().copied());
+        for parent in parents.filter_map(|id| catalog.table(id)) {
+            if found.insert(ObjectId::from(parent.id)) {
+                open.push(parent.as_ref());
+            }
+        }
+    }
+    found.into_iter().collect()
 }
 
 /// The ids whose descriptors differ between two committed catalogs.

@@ -174,6 +174,16 @@ impl Holds {
         holds
     }
 
+    /// The holds that keep the stored values of a type, of a table's row type or of a routine as they are.
+    pub(super) fn of_values(id: ObjectId, catalog: &CatalogSnapshot) -> Holds {
+        let mut holds = Holds::default();
+        match catalog.table(TableId(id.0)) {
+            Some(table) => holds.use_row_type(table, catalog),
+            None => holds.use_objects([id], catalog),
+        }
+        holds
+    }
+
     /// Holds those of a plan's objects that are no tables, with all that their definitions reach.
     pub fn use_objects(&mut self, ids: impl IntoIterator<Item = ObjectId>, catalog: &CatalogSnapshot) {
         let mut open: Vec<ObjectId> = ids.into_iter().collect();

@@ -1,0 +1,63 @@
+//! Schema changes that do not commute wait for each other, or are planned again.
+
+use meridian_session::Session;
+
+use super::{World, run_block};
+
+async fn run(session: &mut Session, sql: &str) {
+    let out = run_block(session, sql).await;
+    assert!(!out.contains("ERROR"), "{sql}: {out}");
+}
+
+/// `true` if `second` waits for an open block that has run `first`.
+async fn waits(setup: &str, first: &str, second: &str) -> bool {
+    let world = World::new().await;
+    let (mut a, mut b) = (world.session().await, world.session().await);
+    run(&mut a, setup).await;
+    run(&mut a, &format!("BEGIN; {first}")).await;
+    run(&mut b, "SET lock_timeout = '100ms'").await;
+    let out = run_block(&mut b, second).await;
+    assert_eq!(out.contains("ERROR"), out.contains("ERROR 55P03"), "{second}: {out}");
+    run(&mut a, "ROLLBACK").await;
+    out.contains("ERROR")
+}
+
+const TYPES: &str = "CREATE TYPE c AS (x text, y int); CREATE DOMAIN over_c AS c;
+    CREATE TABLE r (x text, y int); CREATE TYPE over_r AS (f r);
+    CREATE DOMAIN d AS int; CREATE DOMAIN over_d AS d";
+
+const FUNCTIONS: &str = "CREATE FUNCTION g(int) RETURNS int IMMUTABLE LANGUAGE sql RETURN $1;
+    CREATE FUNCTION f(int) RETURNS int IMMUTABLE LANGUAGE sql RETURN g($1);
+    CREATE TABLE t (a int); INSERT INTO t VALUES (1)";
+const REPLACE: &str = "CREATE OR REPLACE FUNCTION g(int) RETURNS int IMMUTABLE LANGUAGE sql RETURN $1 + 1";
+
+const PARTITIONS: &str = "CREATE TABLE top (a int, b int) PARTITION BY LIST (a);
+    CREATE TABLE rest PARTITION OF top DEFAULT PARTITION BY LIST (b);
+    CREATE TABLE other (a int, b int) PARTITION BY LIST (a);
+    CREATE TABLE below PARTITION OF other DEFAULT PARTITION BY LIST (b);
+    CREATE TABLE leaf (a int, b int); INSERT INTO leaf VALUES (1, 1)";
+
+#[tokio::test(start_paused = true)]
+async fn a_new_use_waits_for_a_change_of_what_lies_behind_it() {
+    let attach = "ALTER TABLE rest ATTACH PARTITION leaf FOR VALUES IN (1)";
+    for (setup, first, second) in [
+        (TYPES, "ALTER TYPE c DROP ATTRIBUTE x", "CREATE TABLE t (a over_c)"),
+        (TYPES, "CREATE TABLE t (a over_r)", "ALTER TABLE r DROP x"),
+        (TYPES, "ALTER DOMAIN d ADD CHECK (VALUE > 0)", "CREATE TABLE t (a over_d)"),
+        (TYPES, "ALTER TYPE c ADD ATTRIBUTE z over_r", "ALTER TABLE r ADD z over_c"),
+        (FUNCTIONS, REPLACE, "CREATE INDEX ON t (f(a))"),
+        (PARTITIONS, "CREATE TABLE one PARTITION OF top FOR VALUES IN (1)", attach),
+        (
+            PARTITIONS,
+            "ALTER TABLE below ATTACH PARTITION top DEFAULT",
+            "ALTER TABLE rest ATTACH PARTITION other DEFAULT",
+        ),
+    ] {
+        assert!(waits(setup, first, second).await, "{second} passes {first}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_use_that_shapes_no_rows_claims_only_what_it_names() {
+    assert!(!waits(FUNCTIONS, REPLACE, "CREATE VIEW v AS SELECT f(1)").await);
+}
