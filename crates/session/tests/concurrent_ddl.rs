@@ -61,3 +61,9 @@ async fn a_new_use_waits_for_a_change_of_what_lies_behind_it() {
 async fn a_use_that_shapes_no_rows_claims_only_what_it_names() {
     assert!(!waits(FUNCTIONS, REPLACE, "CREATE VIEW v AS SELECT f(1)").await);
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_type_and_a_relation_wait_for_each_others_name() {
+    assert!(waits("SELECT 1", "CREATE TYPE x AS ENUM ('a')", "CREATE TABLE x (a int)").await);
+    assert!(waits("SELECT 1", "CREATE VIEW x AS SELECT 1", "CREATE DOMAIN x AS int").await);
+}

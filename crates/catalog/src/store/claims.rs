@@ -13,7 +13,9 @@ use meridian_types::Key;
 use rpds::RedBlackTreeSetSync;
 
 use super::apply::names_of;
-use super::{CatalogChange, CatalogError, CatalogStore, Descriptor, Holds, corrupt, descriptor_key};
+use super::{
+    CatalogChange, CatalogError, CatalogStore, Descriptor, Holds, ObjectKind, corrupt, descriptor_key,
+};
 use crate::descriptor::TableDesc;
 use crate::ids::{DatabaseId, ObjectId, SchemaId, TableId};
 use crate::notes::Part;
@@ -231,7 +233,15 @@ fn claims_of(
     catalog: &CatalogSnapshot,
 ) -> Vec<Claim> {
     let names = |d: Option<&Descriptor>| -> BTreeSet<Claim> {
-        d.into_iter().flat_map(names_of).map(|n| Claim::Name(n.parent, n.kind.stored_name(&n.name))).collect()
+        let mut claims = BTreeSet::new();
+        for n in d.into_iter().flat_map(names_of) {
+            claims.insert(Claim::Name(n.parent, n.kind.stored_name(&n.name)));
+            // A relation has a row type of its name, and a composite type is a relation too.
+            if n.kind == ObjectKind::Type {
+                claims.insert(Claim::Name(n.parent, n.name));
+            }
+        }
+        claims
     };
     let references = |d: Option<&Descriptor>| match d {
         Some(Descriptor::Table(table)) if table.dropped_at.is_none() => table.references(),
