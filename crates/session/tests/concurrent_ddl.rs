@@ -1,5 +1,7 @@
 //! Schema changes that do not commute wait for each other, or are planned again.
 
+use std::time::Duration;
+
 use meridian_session::Session;
 
 use super::{World, run_block};
@@ -66,4 +68,25 @@ async fn a_use_that_shapes_no_rows_claims_only_what_it_names() {
 async fn a_type_and_a_relation_wait_for_each_others_name() {
     assert!(waits("SELECT 1", "CREATE TYPE x AS ENUM ('a')", "CREATE TABLE x (a int)").await);
     assert!(waits("SELECT 1", "CREATE VIEW x AS SELECT 1", "CREATE DOMAIN x AS int").await);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_waiting_statement_gives_nothing_to_a_role_that_has_gone() {
+    for (blocker, waiting, meanwhile) in [
+        ("CREATE SCHEMA s", "CREATE SCHEMA s AUTHORIZATION ann", "DROP ROLE ann"),
+        ("CREATE SCHEMA s", "CREATE SCHEMA s AUTHORIZATION ann", "ALTER ROLE ann RENAME TO bea"),
+        ("ALTER TABLE t ADD b int", "CREATE POLICY p ON t TO ann USING (true)", "DROP ROLE ann"),
+    ] {
+        let world = World::new().await;
+        let (mut a, mut b, mut c) = (world.session().await, world.session().await, world.session().await);
+        run(&mut a, "CREATE ROLE ann; CREATE TABLE t (a int)").await;
+        run(&mut a, &format!("BEGIN; {blocker}")).await;
+        let others = async {
+            tokio::time::sleep(Duration::from_millis(200)).await;
+            run(&mut c, meanwhile).await;
+            run(&mut a, "ROLLBACK").await;
+        };
+        let (out, ()) = tokio::join!(Box::pin(run_block(&mut b, waiting)), Box::pin(others));
+        assert!(out.contains("ERROR 42704"), "{waiting} after {meanwhile}: {out}");
+    }
 }

@@ -352,6 +352,19 @@ impl CatalogChange {
     }
 }
 
+impl Descriptor {
+    /// `true` if the role owns the object, or is named by its privileges or policies.
+    pub(super) fn names_role(&self, role: &RoleDesc) -> bool {
+        let (owner, notes) = match self {
+            Descriptor::Database(d) => (&d.owner, &d.notes),
+            Descriptor::Schema(s) => (&s.owner, &s.notes),
+            Descriptor::Table(t) => (&t.owner, &t.notes),
+            Descriptor::Object(o) => (&o.head().owner, &o.head().notes),
+        };
+        *owner == role.name || notes.mention(role.id)
+    }
+}
+
 impl CatalogSnapshot {
     /// A copy of the descriptor with this id, unless it is dropped.
     pub(super) fn stored(&self, id: u32) -> Option<Descriptor> {

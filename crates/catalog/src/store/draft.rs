@@ -282,11 +282,16 @@ impl Draft {
     /// # Errors
     /// [`CatalogError::Overtaken`] if a version in between conflicts with them.
     pub fn check(&self, base: &CatalogSnapshot, newest: &CatalogSnapshot) -> Result<(), CatalogError> {
-        if let Source::Lone { planned_on } = self.source {
-            return planned_on.map_or(Ok(()), |_| self.claims.check(base, newest));
-        }
-        if self.is_empty() || base.version() == newest.version() {
+        if self.source == (Source::Lone { planned_on: None })
+            || self.is_empty()
+            || base.version() == newest.version()
+        {
             return Ok(());
+        }
+        let overtaken = CatalogError::Overtaken { planned_on: base.version(), found: newest.version() };
+        if self.source != Source::Block {
+            self.claims.check(base, newest)?;
+            return if self.names_lost_role(base, newest) { Err(overtaken) } else { Ok(()) };
         }
         let plain = (base.without_scaffolds(), newest.without_scaffolds());
         let (base, newest) = (plain.0.as_deref().unwrap_or(base), plain.1.as_deref().unwrap_or(newest));
@@ -295,10 +300,8 @@ impl Draft {
         let roles =
             base.roles().differing(newest.roles()).chain(base.roles().differing(self.catalog.roles()));
         let is_orphaning = roles.filter_map(|id| base.roles().get(id)).any(|role| {
-            let lacks =
-                |catalog: &CatalogSnapshot| catalog.roles().named(&role.name).is_none_or(|r| r.id != role.id);
-            (lacks(newest) && self.descriptors.keys().any(|id| self.catalog.names_role(*id, role)))
-                || (lacks(&self.catalog)
+            (lacks_role(newest, role) && self.descriptors.keys().any(|id| self.catalog.names_role(*id, role)))
+                || (lacks_role(&self.catalog, role)
                     && differing(base, newest).iter().any(|id| newest.names_role(*id, role)))
         });
         // A new publication may cover a new table, whose rows the transaction has not logged.
@@ -314,9 +317,18 @@ impl Draft {
             || (base.differs_in_regions(&self.catalog)
                 && differing(base, newest).iter().any(|id| is_by_row(newest, &self.catalog, id)));
         if is_orphaning || misses_rows || misses_regions {
-            return Err(CatalogError::Overtaken { planned_on: base.version(), found: newest.version() });
+            return Err(overtaken);
         }
         Ok(())
+    }
+
+    /// `true` if a step gives an object or a privilege to a role that was dropped or renamed after `base`.
+    fn names_lost_role(&self, base: &CatalogSnapshot, newest: &CatalogSnapshot) -> bool {
+        let changed = base.roles().differing(newest.roles()).filter_map(|id| base.roles().get(id));
+        changed.filter(|role| lacks_role(newest, role)).any(|role| {
+            let mut written = self.steps.iter().flatten().filter_map(|change| change.descriptor()?.1);
+            written.any(|new| new.names_role(role))
+        })
     }
 
     /// The steps as they apply to `newest`.
@@ -393,6 +405,11 @@ impl Draft {
         changed.store(txn, stored, log).await?;
         Ok(stored)
     }
+}
+
+/// `true` if the role is dropped, or has another name.
+fn lacks_role(catalog: &CatalogSnapshot, role: &RoleDesc) -> bool {
+    catalog.roles().named(&role.name).is_none_or(|found| found.id != role.id)
 }
 
 /// `catalog` after so many steps, which have left these descriptors. Tables keep their statistics.

@@ -159,16 +159,10 @@ impl Holds {
                 places.filter(|id| catalog.owned(*id).is_some()).map(|id| Hold::Uses(id, Part::Whole)),
             );
             references_of(&new).into_iter().for_each(|reference| holds.follow(reference, catalog));
-            let (owner, notes) = match &new {
-                Descriptor::Database(d) => (&d.owner, &d.notes),
-                Descriptor::Schema(s) => (&s.owner, &s.notes),
-                Descriptor::Object(o) => (&o.head().owner, &o.head().notes),
-                Descriptor::Table(t) => {
-                    t.foreign_keys.iter().for_each(|key| holds.use_key(key, catalog));
-                    (&t.owner, &t.notes)
-                }
-            };
-            let named = roles.extract_if(.., |role| role.name == *owner || notes.mention(role.id));
+            if let Descriptor::Table(table) = &new {
+                table.foreign_keys.iter().for_each(|key| holds.use_key(key, catalog));
+            }
+            let named = roles.extract_if(.., |role| new.names_role(role));
             holds.extend(named.map(|role| Hold::Role(role.id)));
         }
         holds
