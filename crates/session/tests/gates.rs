@@ -144,3 +144,11 @@ async fn transactions_in_xmin_and_queries_in_indexes_wait_for_version_5() {
         assert!(out.starts_with(index), "{out}");
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn an_ordered_sequence_waits_for_version_5_in_a_block_too() {
+    let world = World::at(meridian_types::Gate::Sql4).await;
+    let mut session = world.session().await;
+    let out = run_block(&mut session, "BEGIN; CREATE SEQUENCE s CACHE 10 ORDER; COMMIT").await;
+    assert!(out.contains("ERROR 0A000"), "{out}");
+}

@@ -152,32 +152,7 @@ impl Draft {
     /// A name is taken, or a table is not the one that its change was made for. The draft is then unchanged.
     pub fn apply(&mut self, changes: Vec<CatalogChange>, claims: &Claims) -> Result<(), CatalogError> {
         assert_eq!(self.source, Source::Block, "a lone draft has one step");
-        super::gated::check_commit_timestamps(&changes, self.catalog.has(Gate::Sql5))?;
-        if !self.catalog.has(Gate::Catalog4) {
-            super::gated::refuse_numbered_definitions(&changes)?;
-        }
-        if !self.catalog.has(Gate::Sql4) {
-            super::gated::refuse_newer_sql(&changes)?;
-        }
-        if !self.catalog.has(Gate::Sql5) {
-            super::gated::refuse_search_and_closing(&changes)?;
-            super::gated::refuse_index_settings(&changes)?;
-        }
-        if !self.catalog.has(Gate::Families) {
-            super::gated::refuse_families(&changes)?;
-        }
-        if !self.catalog.has(Gate::Regions4) {
-            super::gated::refuse_regional_layout(&changes)?;
-        }
-        if !self.catalog.has(Gate::Migrations4) {
-            super::gated::refuse_schedules(&changes)?;
-        }
-        if !self.catalog.has(Gate::Sql6) {
-            super::gated::refuse_connector_hints(&changes)?;
-        }
-        if !self.catalog.has(Gate::Catalog3) {
-            super::gated::refuse_later_features(&changes)?;
-        }
+        super::gated::check(&changes, |gate| self.catalog.has(gate))?;
         let (mut next, mut roles) = (BTreeMap::new(), BTreeMap::new());
         for change in &changes {
             match change {

@@ -422,36 +422,10 @@ impl CatalogStore {
                 stored.cluster = stored.cluster.max(*version);
             }
         }
-        gated::check_commit_timestamps(&changes, stored.cluster >= meridian_types::Gate::Sql5.version())?;
-        if stored.cluster < meridian_types::Gate::Catalog4.version() {
-            gated::refuse_numbered_definitions(&changes)?;
-        }
-        if stored.cluster < meridian_types::Gate::Sql4.version() {
-            gated::refuse_newer_sql(&changes)?;
-        }
-        if stored.cluster < meridian_types::Gate::Families.version() {
-            gated::refuse_shared_tables(&changes)?;
-        }
-        if stored.cluster < meridian_types::Gate::Sql5.version() {
-            gated::refuse_sequence_options(&changes)?;
-            gated::refuse_search_and_closing(&changes)?;
-            gated::refuse_index_settings(&changes)?;
-        }
-        if stored.cluster < meridian_types::Gate::Families.version() {
-            gated::refuse_families(&changes)?;
-        }
-        if stored.cluster < meridian_types::Gate::Regions4.version() {
-            gated::refuse_regional_layout(&changes)?;
-        }
-        if stored.cluster < meridian_types::Gate::Migrations4.version() {
-            gated::refuse_schedules(&changes)?;
-        }
-        if stored.cluster < meridian_types::Gate::Sql6.version() {
-            gated::refuse_connector_hints(&changes)?;
-        }
-        if !stored.logs_changes {
-            gated::refuse_later_features(&changes)?;
-        }
+        gated::check(&changes, |gate| match gate {
+            meridian_types::Gate::Catalog3 => stored.logs_changes,
+            _ => stored.cluster >= gate.version(),
+        })?;
         let changed = match (apply::apply(txn, stored.version, planned_on, changes).await, planned_on) {
             (Err(error), Some(planned_on)) if found > planned_on && error.contradicts() => {
                 return Err(CatalogError::Overtaken { planned_on, found });

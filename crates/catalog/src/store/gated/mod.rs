@@ -2,8 +2,6 @@
 //! or that of version 4.
 //!
 //! The store checks them, so the rule covers every writer: DDL, schema jobs and RESTORE.
-//!
-//! [`Gate::Catalog3`]: meridian_types::Gate::Catalog3
 
 mod commit_timestamps;
 mod rights;
@@ -12,9 +10,10 @@ mod tables;
 mod values;
 
 use meridian_datum::DataType;
+use meridian_types::Gate;
 
-pub(super) use self::commit_timestamps::check_commit_timestamps;
-pub(super) use self::shared_tables::refuse_shared_tables;
+use self::commit_timestamps::check_commit_timestamps;
+use self::shared_tables::refuse_shared_tables;
 use super::{CatalogChange, CatalogError, Descriptor};
 use crate::extensions::EXTENSIONS;
 use crate::{Hint, Lineage, Notes, Object, Returns, Sql, TableDesc, TypeKind};
@@ -22,13 +21,36 @@ use crate::{Hint, Lineage, Notes, Object, Returns, Sql, TableDesc, TypeKind};
 const LATER_EXTENSIONS: [&str; 6] = ["bloom", "fuzzystrmatch", "intarray", "lo", "ltree", "tsm_system_rows"];
 const LATER_TYPES: [&str; 2] = ["tid", "cid"];
 
+type Refusal = fn(&[CatalogChange]) -> Result<(), CatalogError>;
+
+/// Each check applies until its gate opens.
+const REFUSALS: [(Gate, Refusal); 11] = [
+    (Gate::Catalog4, refuse_numbered_definitions),
+    (Gate::Sql4, refuse_newer_sql),
+    (Gate::Families, refuse_shared_tables),
+    (Gate::Sql5, refuse_sequence_options),
+    (Gate::Sql5, refuse_search_and_closing),
+    (Gate::Sql5, refuse_index_settings),
+    (Gate::Families, refuse_families),
+    (Gate::Regions4, refuse_regional_layout),
+    (Gate::Migrations4, refuse_schedules),
+    (Gate::Sql6, refuse_connector_hints),
+    (Gate::Catalog3, refuse_later_features),
+];
+
+/// Refuses the first feature in `changes` whose gate is closed.
+pub(super) fn check(changes: &[CatalogChange], is_open: impl Fn(Gate) -> bool) -> Result<(), CatalogError> {
+    check_commit_timestamps(changes, is_open(Gate::Sql5))?;
+    REFUSALS.into_iter().filter(|(gate, _)| !is_open(*gate)).try_for_each(|(_, refuse)| refuse(changes))
+}
+
 /// Refuses the first feature in `changes` that needs the gate.
-pub(super) fn refuse_later_features(changes: &[CatalogChange]) -> Result<(), CatalogError> {
+fn refuse_later_features(changes: &[CatalogChange]) -> Result<(), CatalogError> {
     changes.iter().find_map(in_change).map_or(Ok(()), |feature| Err(CatalogError::Gated { feature }))
 }
 
 /// Refuses definitions that name columns or locales as only version 4 does. DDL makes none before then, but a backup may have them.
-pub(super) fn refuse_numbered_definitions(changes: &[CatalogChange]) -> Result<(), CatalogError> {
+fn refuse_numbered_definitions(changes: &[CatalogChange]) -> Result<(), CatalogError> {
     let is_numbered =
         |change: &CatalogChange| match change.descriptor().and_then(|(_, descriptor)| descriptor) {
             Some(Descriptor::Object(Object::Routine(routine))) => routine.bound_body().is_some(),
@@ -52,7 +74,7 @@ pub(super) fn refuse_numbered_definitions(changes: &[CatalogChange]) -> Result<(
 }
 
 /// Refuses the descriptors of text search and of closed databases, which nodes below version 5 cannot decode.
-pub(super) fn refuse_search_and_closing(changes: &[CatalogChange]) -> Result<(), CatalogError> {
+fn refuse_search_and_closing(changes: &[CatalogChange]) -> Result<(), CatalogError> {
     let feature = |change: &CatalogChange| match change.descriptor()?.1? {
         Descriptor::Object(Object::TextSearch(_)) => Some("CREATE TEXT SEARCH"),
         Descriptor::Database(database) if !database.allows_connections() => Some("ALLOW_CONNECTIONS false"),
@@ -62,7 +84,7 @@ pub(super) fn refuse_search_and_closing(changes: &[CatalogChange]) -> Result<(),
 }
 
 /// Refuses the options of sequences that nodes below version 5 would ignore.
-pub(super) fn refuse_sequence_options(changes: &[CatalogChange]) -> Result<(), CatalogError> {
+fn refuse_sequence_options(changes: &[CatalogChange]) -> Result<(), CatalogError> {
     let feature = |change: &CatalogChange| match change.descriptor()?.1? {
         Descriptor::Object(Object::Sequence(s)) if s.keeps_order => Some("a sequence with ORDER"),
         Descriptor::Object(Object::Sequence(s)) => s.reversal.map(|_| "a bit-reversed sequence"),
@@ -72,7 +94,7 @@ pub(super) fn refuse_sequence_options(changes: &[CatalogChange]) -> Result<(), C
 }
 
 /// Refuses row TTL and pg_cron, whose schedules nodes below version 4 would take for those of backups.
-pub(super) fn refuse_schedules(changes: &[CatalogChange]) -> Result<(), CatalogError> {
+fn refuse_schedules(changes: &[CatalogChange]) -> Result<(), CatalogError> {
     let feature = |change: &CatalogChange| match change {
         CatalogChange::CreateTable(table) | CatalogChange::ReplaceTable(table) => {
             table.ttl().map(|_| "row TTL")
@@ -87,7 +109,7 @@ pub(super) fn refuse_schedules(changes: &[CatalogChange]) -> Result<(), CatalogE
 }
 
 /// Refuses the properties of databases that nodes below version 6 can't read.
-pub(super) fn refuse_connector_hints(changes: &[CatalogChange]) -> Result<(), CatalogError> {
+fn refuse_connector_hints(changes: &[CatalogChange]) -> Result<(), CatalogError> {
     let feature = |change: &CatalogChange| match change {
         CatalogChange::CreateDatabase(database) | CatalogChange::ReplaceDatabase(database) => {
             let dense = database.dense_era().map(|_| "transaction_ids = dense");
@@ -99,7 +121,7 @@ pub(super) fn refuse_connector_hints(changes: &[CatalogChange]) -> Result<(), Ca
 }
 
 /// Refuses indexes with settings, whose entries nodes below version 5 would compute without them. Only a backup can have them.
-pub(super) fn refuse_index_settings(changes: &[CatalogChange]) -> Result<(), CatalogError> {
+fn refuse_index_settings(changes: &[CatalogChange]) -> Result<(), CatalogError> {
     let has_settings = |change: &CatalogChange| match change {
         CatalogChange::CreateTable(table) | CatalogChange::ReplaceTable(table) => {
             table.indexes.iter().any(|index| !index.settings.is_empty())
@@ -113,7 +135,7 @@ pub(super) fn refuse_index_settings(changes: &[CatalogChange]) -> Result<(), Cat
 }
 
 /// Refuses tables with regional indexes, whose keys nodes below version 4 would misread. Only a backup can have them.
-pub(super) fn refuse_regional_layout(changes: &[CatalogChange]) -> Result<(), CatalogError> {
+fn refuse_regional_layout(changes: &[CatalogChange]) -> Result<(), CatalogError> {
     let is_regional = |change: &CatalogChange| match change {
         CatalogChange::CreateTable(table) | CatalogChange::ReplaceTable(table) => table.row_region.is_some(),
         _ => false,
@@ -125,7 +147,7 @@ pub(super) fn refuse_regional_layout(changes: &[CatalogChange]) -> Result<(), Ca
 }
 
 /// Refuses the tables of families, whose keys nodes below version 5 would not find.
-pub(super) fn refuse_families(changes: &[CatalogChange]) -> Result<(), CatalogError> {
+fn refuse_families(changes: &[CatalogChange]) -> Result<(), CatalogError> {
     let has_family = |change: &CatalogChange| match change {
         CatalogChange::CreateTable(table) | CatalogChange::ReplaceTable(table) => {
             table.family().is_some()
@@ -228,8 +250,8 @@ fn in_notes(notes: &Notes) -> Option<&'static str> {
     })
 }
 
-/// Refuses the descriptors that wait for [`Gate::Sql4`](meridian_types::Gate::Sql4).
-pub(super) fn refuse_newer_sql(changes: &[CatalogChange]) -> Result<(), CatalogError> {
+/// Refuses the descriptors that wait for [`Gate::Sql4`].
+fn refuse_newer_sql(changes: &[CatalogChange]) -> Result<(), CatalogError> {
     rights::refuse_newer_rights(changes)?;
     tables::refuse_later_tables(changes)?;
     values::refuse_newer_values(changes)?;
