@@ -47,7 +47,7 @@ async fn a_new_use_waits_for_a_change_of_what_lies_behind_it() {
         (TYPES, "CREATE TABLE t (a over_r)", "ALTER TABLE r DROP x"),
         (TYPES, "ALTER DOMAIN d ADD CHECK (VALUE > 0)", "CREATE TABLE t (a over_d)"),
         (TYPES, "ALTER TYPE c ADD ATTRIBUTE z over_r", "ALTER TABLE r ADD z over_c"),
-        (FUNCTIONS, REPLACE, "CREATE INDEX ON t (f(a))"),
+        (FUNCTIONS, REPLACE, "BEGIN; CREATE INDEX ON t (f(a))"),
         (PARTITIONS, "CREATE TABLE one PARTITION OF top FOR VALUES IN (1)", attach),
         (
             PARTITIONS,
