@@ -26,6 +26,9 @@ tunable! {
     /// So many transactions of the publisher are committed together where they wait already. What readers see stays a state that the
     /// publisher had.
     const TOGETHER_MAX: u32 = 64, small = 2;
+
+    /// Prepared statements that are kept. A table without a key needs one for each pattern of NULLs in its rows.
+    const PREPARED_MAX: usize = 1_000, small = 2;
 }
 
 /// A copy of a table that the publisher has begun to send.
@@ -46,6 +49,8 @@ pub(super) struct Applier {
     tables: HashMap<u32, Table>,
     /// Names of prepared statements by their texts.
     prepared: HashMap<String, String>,
+    /// The version of the catalog that has given their parameters their types.
+    prepared_in: u64,
     sink: NoSink,
     /// The place of the transaction whose changes come.
     open: Option<u64>,
@@ -75,6 +80,7 @@ impl Applier {
             followed,
             tables: HashMap::new(),
             prepared: HashMap::new(),
+            prepared_in: 0,
             sink: NoSink::default(),
             open: None,
             waiting: 0,
@@ -496,20 +502,38 @@ impl Applier {
         Ok(Some(&*table).filter(|table| table.from.is_some_and(|from| from <= place)))
     }
 
+    /// The name of a prepared statement. Its parameters keep their types when a column gets another, and would cut off
+    /// the new type's values. So no statement outlives its version of the catalog.
+    async fn prepare(&mut self, sql: &str) -> Result<String> {
+        let version = self.session.snapshot().version();
+        if version != self.prepared_in || PREPARED_MAX.is_exceeded_by(self.prepared.len()) {
+            for (_, statement) in self.prepared.drain() {
+                self.session.close_statement(&statement);
+            }
+            self.prepared_in = version;
+        }
+        if let Some(statement) = self.prepared.get(sql) {
+            return Ok(statement.clone());
+        }
+        let statement = format!("change{}", self.prepared.len());
+        self.session.parse(&statement, sql, &[]).await?;
+        self.prepared.insert(sql.to_owned(), statement.clone());
+        Ok(statement)
+    }
+
     async fn run(&mut self, sql: String, values: Vec<Option<Bytes>>) -> Result<()> {
         self.begin().await?;
-        let statement = match self.prepared.get(&sql) {
-            Some(statement) => statement.clone(),
-            None => {
-                let statement = format!("change{}", self.prepared.len());
-                self.session.parse(&statement, &sql, &[]).await?;
-                self.prepared.insert(sql, statement.clone());
-                statement
-            }
-        };
         let parameters: Vec<Option<&[u8]>> = values.iter().map(Option::as_deref).collect();
-        let params = BindParams { parameter_formats: &[], parameters: &parameters, result_formats: &[] };
-        self.session.bind("", &statement, params).await?;
+        // Bind may bring the session a newer catalog.
+        let statement = loop {
+            let statement = self.prepare(&sql).await?;
+            let params = BindParams { parameter_formats: &[], parameters: &parameters, result_formats: &[] };
+            self.session.bind("", &statement, params).await?;
+            if self.session.snapshot().version() == self.prepared_in {
+                break statement;
+            }
+            self.session.close_portal("");
+        };
         self.session.execute("", 0, &mut self.sink).await?;
         self.session.close_portal("");
         if self.sink.rows == 0 {

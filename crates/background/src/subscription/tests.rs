@@ -66,6 +66,45 @@ impl Following {
         }
         Ok(())
     }
+
+    /// A transaction that changes `t`, which the publisher has with these columns and REPLICA IDENTITY FULL.
+    async fn receive_whole(&mut self, columns: &[&str], changes: Vec<Change>) {
+        let columns = columns.iter().map(|name| Column { name: (*name).into(), is_key: true }).collect();
+        let remote =
+            Remote { id: 1, schema: "public".into(), name: "t".into(), columns, is_known_by_all: true };
+        let place = self.applier.place() + 1;
+        let first = [Change::Begin(place), Change::Table(remote)];
+        for change in first.into_iter().chain(changes).chain([Change::Commit(place + 1)]) {
+            self.applier.apply(change, false).await.unwrap();
+        }
+    }
+
+    /// The rows of `t` as texts, in order.
+    async fn rows(&mut self) -> String {
+        let out =
+            run(&mut self.client, "SELECT string_agg(t::text, ' ' ORDER BY t::text COLLATE \"C\") FROM t")
+                .await;
+        out.lines().nth(1).unwrap().to_owned()
+    }
+}
+
+/// An empty text stands for NULL.
+fn row(values: &[&'static str]) -> Vec<Value> {
+    values
+        .iter()
+        .map(|text| if text.is_empty() { Value::Null } else { Value::Text((*text).into()) })
+        .collect()
+}
+
+#[tokio::test]
+async fn values_are_read_as_the_type_that_their_column_has_now() {
+    let mut f = Following::new().await;
+    run(&mut f.client, "ALTER TABLE t ADD v int").await;
+    f.receive_whole(&["id", "v"], vec![Change::Insert(1, row(&["1", "1"]))]).await;
+    run(&mut f.client, "ALTER TABLE t DROP v").await;
+    run(&mut f.client, "ALTER TABLE t ADD v text").await;
+    f.receive_whole(&["id", "v"], vec![Change::Insert(1, row(&["2", "007"]))]).await;
+    assert_eq!(f.rows().await, "(1,) (2,007)");
 }
 
 #[tokio::test]
