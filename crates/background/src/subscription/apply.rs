@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use meridian_catalog::{
-    Authority, Followed, FollowedTable, Identity, LastCommit, Regions, Subscription, TableRef, Timing,
-    quote_ident,
+    Authority, Followed, FollowedTable, Identity, LastCommit, Regions, Subscription, TableId, TableRef,
+    Timing, quote_ident,
 };
 use meridian_datum::{PostgresVersion, Result, SqlError, SqlState};
 use meridian_exec::{Owner, Subscriptions};
@@ -16,7 +16,7 @@ use meridian_session::{BindParams, Flow, Session, TransactionStatus};
 use meridian_stream::Lsn;
 use meridian_tuning::tunable;
 
-use super::find::{Table, condition, found, name, names, own_key, redrawn, value};
+use super::find::{Sought, Table, condition, name, names, own_key, redrawn, value};
 use super::identity::{Publisher, check_log, forked};
 use super::regions::SentRegion;
 use super::{import, regions};
@@ -395,8 +395,9 @@ impl Applier {
                     let set =
                         columns.iter().zip(1..).map(|(at, n)| format!("{} = ${n}", name(&table.remote, *at)));
                     let set = set.collect::<Vec<_>>().join(", ");
-                    let found = found(table, &condition, values.len());
-                    let sql = format!("UPDATE {}{} SET {set} WHERE {found}", table.only, table.name);
+                    let mut sought = Sought::new(table, &condition, values.len());
+                    self.choose_twin(&mut sought, &condition.values).await?;
+                    let sql = format!("UPDATE {} SET {set} WHERE {}", sought.relation, sought.condition);
                     values.extend(condition.values);
                     if let Some((query, values, refusal)) = redrawn {
                         self.run(query, values).await?;
@@ -412,14 +413,32 @@ impl Applier {
             Change::Delete(id, row) => {
                 if let Some(table) = self.wanted(id)? {
                     let condition = condition(table, &row)?;
-                    let found = found(table, &condition, 0);
-                    let sql = format!("DELETE FROM {}{} WHERE {found}", table.only, table.name);
+                    let mut sought = Sought::new(table, &condition, 0);
+                    self.choose_twin(&mut sought, &condition.values).await?;
+                    let sql = format!("DELETE FROM {} WHERE {}", sought.relation, sought.condition);
                     self.run(sql, condition.values).await?;
                 }
             }
             Change::Truncate { tables, restarts } => self.truncate(&tables, restarts).await?,
             Change::Other => {}
         }
+        Ok(())
+    }
+
+    /// Turns to one partition if several rows of a partitioned table fit. A single row is changed through the table, so
+    /// that it can move.
+    async fn choose_twin(&mut self, sought: &mut Sought, values: &[Option<Bytes>]) -> Result<()> {
+        let Some(query) = sought.twins_query.take() else { return Ok(()) };
+        self.sink.kept = Some(Vec::new());
+        let ran = self.run(query, values.to_vec()).await;
+        let rows = self.sink.kept.take().unwrap_or_default();
+        ran?;
+        let [first, _] = rows.as_slice() else { return Ok(()) };
+        let catalog = self.session.snapshot();
+        let partition = first[0].as_int().and_then(|oid| catalog.table(TableId(oid as u32)));
+        let partition = partition.ok_or_else(|| SqlError::internal("a row lies in no partition"))?;
+        let schema = quote_ident(catalog.schema_name(partition));
+        sought.limit_to_one_of(format!("ONLY {schema}.{}", quote_ident(&partition.name)));
         Ok(())
     }
 
@@ -458,6 +477,7 @@ impl Applier {
             drawn: Vec::new(),
             own_key: None,
             region: None,
+            types: Vec::new(),
         };
         self.tables.insert(table.remote.id, table);
     }
@@ -493,6 +513,8 @@ impl Applier {
             let mut indexes = catalog.descendants(own.id).into_iter().chain([&own]).flat_map(|t| &t.indexes);
             self.has_deferrable |= indexes.any(|index| index.timing() != Timing::Immediate);
             table.only = if own.partitioning.is_some() { "" } else { "ONLY " };
+            let type_of = |name: &str| own.column_by_name(name).map(|(_, column)| column.ty.base());
+            table.types = columns.iter().map(|column| type_of(&column.name)).collect();
             table.own_key = own_key(&own, &table.remote);
             table.region = SentRegion::of(&catalog, &own, &table.remote);
             table.from = known.and_then(|known| known.copied);

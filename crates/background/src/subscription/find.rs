@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use meridian_catalog::{ReplicaIdentity, TableDesc, quote_ident};
-use meridian_datum::{Result, SqlError, SqlState};
+use meridian_datum::{DataType, Result, SqlError, SqlState};
 use meridian_publisher::{Remote, Row, Value};
 
 use super::regions::SentRegion;
@@ -23,6 +23,15 @@ pub(super) struct Table {
     /// The publisher's columns that make up the key of the table here, if old rows come with all of them.
     pub(super) own_key: Option<Vec<usize>>,
     pub(super) region: Option<SentRegion>,
+    /// For each of the publisher's columns, its type here beneath all domains; `None` if the table lacks the column.
+    pub(super) types: Vec<Option<DataType>>,
+}
+
+impl Table {
+    /// `true` if a condition may fit several rows. The publisher sends a change for each one of them.
+    pub(super) fn may_have_twins(&self) -> bool {
+        self.remote.is_known_by_all && self.own_key.is_none()
+    }
 }
 
 /// A condition with the values that it is about.
@@ -90,26 +99,66 @@ pub(super) fn condition(Table { remote, own_key, .. }: &Table, row: &Row) -> Res
     Ok(Condition { columns, values })
 }
 
+/// Compares a column with a parameter that is not NULL.
+fn equals(name: &str, ty: Option<&DataType>, parameter: usize) -> String {
+    let rounds = |ty: &DataType| {
+        matches!(ty.element().as_ref().unwrap_or(ty), DataType::Numeric(Some(_)) | DataType::Rounded(..))
+    };
+    match ty {
+        // Such a type has no `=`, or one that compares areas or numbers of points.
+        Some(ty) if !ty.is_comparable() && ty.user_type().is_none() => {
+            format!("{name}::text = ${parameter}::{ty}::text")
+        }
+        // The publisher's value was rounded when it was stored here.
+        Some(ty) if rounds(ty) => format!("{name} = ${parameter}::{ty}"),
+        _ => format!("{name} = ${parameter}"),
+    }
+}
+
 /// The condition as text, whose first parameter comes behind `before` others. NULL is a value of a row that is known by all of it.
 pub(super) fn found(table: &Table, condition: &Condition, before: usize) -> String {
-    let remote = &table.remote;
     let part = |(n, at): (usize, &usize)| {
-        let name = name(remote, *at);
+        let (name, parameter) = (name(&table.remote, *at), before + n + 1);
         match condition.values[n] {
-            Some(_) => format!("{name} = ${}", before + n + 1),
-            // The parameter has to have a type, and is NULL.
-            None => format!("{name} IS NULL AND ${}::text IS NULL", before + n + 1),
+            Some(_) => equals(&name, table.types[*at].as_ref(), parameter),
+            // IS NULL can use an index, but also holds for a row of NULLs. The parameter needs a type, and is NULL.
+            None => format!("{name} IS NULL AND num_nulls({name}, ${parameter}::text) = 2"),
         }
     };
-    let found = condition.columns.iter().enumerate().map(part).collect::<Vec<_>>().join(" AND ");
-    match remote.is_known_by_all && table.own_key.is_none() {
-        // The publisher sends a change for each one of several rows that are alike.
-        true => {
-            format!(
-                "{found} AND ctid = (SELECT ctid FROM {}{} WHERE {found} LIMIT 1)",
-                table.only, table.name
-            )
+    condition.columns.iter().enumerate().map(part).collect::<Vec<_>>().join(" AND ")
+}
+
+/// Where a statement finds the old row of a change.
+pub(super) struct Sought {
+    /// The table, as UPDATE and DELETE name it.
+    pub(super) relation: String,
+    pub(super) condition: String,
+    /// For a partitioned table, which has no `ctid`: a query for the partitions of up to two rows that fit. Its
+    /// parameters are the condition's values.
+    pub(super) twins_query: Option<String>,
+}
+
+impl Sought {
+    pub(super) fn new(table: &Table, condition: &Condition, before: usize) -> Sought {
+        let relation = format!("{}{}", table.only, table.name);
+        let mut sought = Sought {
+            relation: relation.clone(),
+            condition: found(table, condition, before),
+            twins_query: None,
+        };
+        if table.may_have_twins() && table.only.is_empty() {
+            let fits = found(table, condition, 0);
+            sought.twins_query = Some(format!("SELECT tableoid FROM {relation} WHERE {fits} LIMIT 2"));
+        } else if table.may_have_twins() {
+            sought.limit_to_one_of(relation);
         }
-        false => found,
+        sought
+    }
+
+    /// Seeks only one of the rows that fit, in a table that is not partitioned.
+    pub(super) fn limit_to_one_of(&mut self, relation: String) {
+        let fits = &self.condition;
+        self.condition = format!("{fits} AND ctid = (SELECT ctid FROM {relation} WHERE {fits} LIMIT 1)");
+        self.relation = relation;
     }
 }

@@ -31,9 +31,15 @@ fn insert(id: &'static str) -> Change {
 
 impl Following {
     async fn new() -> Self {
+        Self::of(&["CREATE TABLE t (id int PRIMARY KEY)"]).await
+    }
+
+    async fn of(statements: &[&str]) -> Self {
         let world = World::new().await;
         let mut client = world.session().await;
-        run(&mut client, "CREATE TABLE t (id int PRIMARY KEY)").await;
+        for sql in statements {
+            run(&mut client, sql).await;
+        }
         run(
             &mut client,
             "CREATE SUBSCRIPTION s CONNECTION 'host=127.0.0.1' PUBLICATION p WITH (connect = false)",
@@ -199,6 +205,51 @@ async fn a_row_that_comes_with_all_old_values_is_found_by_its_key() {
         f.applier.apply(change, false).await.unwrap();
     }
     assert_eq!(run(&mut f.client, "SELECT * FROM t").await, "[id | v]\n3 | there\nSELECT 1\n");
+}
+
+#[tokio::test]
+async fn a_key_is_sought_as_its_column_has_rounded_it() {
+    let mut f = Following::of(&["CREATE TABLE t (id numeric(5, 2) PRIMARY KEY, v int)"]).await;
+    let changes = vec![
+        Change::Insert(1, row(&["1.234", "1"])),
+        Change::Insert(1, row(&["2.345", "1"])),
+        Change::Update(1, Some(row(&["1.234", "1"])), row(&["1.234", "2"])),
+        Change::Delete(1, row(&["2.345", "1"])),
+    ];
+    f.receive_whole(&["id", "v"], changes).await;
+    assert_eq!(f.rows().await, "(1.23,2)");
+}
+
+#[tokio::test]
+async fn a_row_without_a_key_is_not_taken_for_a_similar_one() {
+    let mut f = Following::of(&[
+        "CREATE TYPE pair AS (a int, b int)",
+        "CREATE TABLE t (p pair, b box, j json)",
+        "INSERT INTO t VALUES ('(,)', NULL, NULL), (NULL, '(1,1),(0,0)', NULL), (NULL, NULL, '[]')",
+    ])
+    .await;
+    let absent = [["", "", ""], ["", "(2,2),(1,1)", ""]];
+    let deletes = absent.iter().chain([&["", "", "[]"]]).map(|old| Change::Delete(1, row(old)));
+    f.receive_whole(&["p", "b", "j"], deletes.collect()).await;
+    assert_eq!(f.rows().await, r#"("(,)",,) (,"(1,1),(0,0)",)"#);
+}
+
+#[tokio::test]
+async fn a_partitioned_table_without_a_key_has_one_row_changed() {
+    let mut f = Following::of(&[
+        "CREATE TABLE t (id int, v int) PARTITION BY RANGE (id)",
+        "CREATE TABLE low PARTITION OF t FOR VALUES FROM (0) TO (10)",
+        "CREATE TABLE high PARTITION OF t DEFAULT",
+        "INSERT INTO t VALUES (1, 1), (1, 1), (1, 1), (2, 2)",
+    ])
+    .await;
+    let changes = vec![
+        Change::Delete(1, row(&["1", "1"])),
+        Change::Update(1, Some(row(&["1", "1"])), row(&["1", "5"])),
+        Change::Update(1, Some(row(&["2", "2"])), row(&["20", "2"])),
+    ];
+    f.receive_whole(&["id", "v"], changes).await;
+    assert_eq!(f.rows().await, "(1,1) (1,5) (20,2)");
 }
 
 #[tokio::test]
