@@ -385,10 +385,13 @@ impl Applier {
                         true => before.get(at) == row.get(at),
                         false => table.drawn.contains(&at) && (!is_key(at) || before.get(at) == row.get(at)),
                     };
-                    let changed =
-                        row.iter().enumerate().filter(|(at, new)| **new != Value::Unchanged && !stays(*at));
-                    let (columns, mut values): (Vec<usize>, Vec<Option<Bytes>>) =
-                        changed.map(|(at, new)| (at, value(new))).unzip();
+                    let mut sent = (0..row.len()).filter(|at| row[*at] != Value::Unchanged);
+                    let mut columns: Vec<usize> = sent.clone().filter(|at| !stays(*at)).collect();
+                    if columns.is_empty() {
+                        // Triggers and further subscribers must see an update that changes nothing, too.
+                        columns.extend(sent.find(|at| !table.drawn.contains(at)));
+                    }
+                    let mut values: Vec<Option<Bytes>> = columns.iter().map(|at| value(&row[*at])).collect();
                     let condition = condition(table, before)?;
                     let unknown = table.drawn.iter().copied().filter(|at| !finds_row(*at) && !is_key(*at));
                     let redrawn = redrawn(table, &condition, unknown.collect(), &row);

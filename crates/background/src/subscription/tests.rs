@@ -253,6 +253,19 @@ async fn a_partitioned_table_without_a_key_has_one_row_changed() {
 }
 
 #[tokio::test]
+async fn an_update_that_changes_nothing_calls_its_triggers() {
+    let mut f = Following::of(&[
+        "CREATE TABLE t (id int PRIMARY KEY, calls int)",
+        "INSERT INTO t VALUES (1, 0)",
+        "CREATE FUNCTION tally() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN NEW.calls := OLD.calls + 1; RETURN NEW; END'",
+        "CREATE TRIGGER tally BEFORE UPDATE ON t FOR EACH ROW EXECUTE FUNCTION tally()",
+    ])
+    .await;
+    f.receive("t", Change::Update(1, None, row(&["1"]))).await.unwrap();
+    assert_eq!(f.rows().await, "(1,1)");
+}
+
+#[tokio::test]
 async fn a_deferrable_key_is_checked_at_the_commit() {
     let mut f = Following::new().await;
     run(&mut f.client, "ALTER TABLE t ADD v int UNIQUE DEFERRABLE").await;
