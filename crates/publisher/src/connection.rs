@@ -134,7 +134,9 @@ impl Connection {
         parameters.extend(target.application.as_deref().map(|name| ("application_name", name)));
         parameters.extend(target.options.as_deref().map(|options| ("options", options)));
         if replicates {
-            parameters.push(("replication", "database"));
+            // Values of `regclass` and its kin must name their schemas, and the database's own path could put users'
+            // operators into the subscriber's queries.
+            parameters.extend([("replication", "database"), ("search_path", "pg_catalog")]);
         }
         let mut message = BytesMut::new();
         frontend::startup_message(parameters, &mut message)?;

@@ -79,3 +79,17 @@ async fn a_server_of_another_kind_is_refused() {
     let (connection, _server) = tokio::join!(Connection::open(&target, true), admit(&listener, &recovers));
     assert_eq!(connection.err().unwrap().to_string(), "server is in hot standby mode");
 }
+
+#[tokio::test]
+async fn a_replication_connection_has_its_own_search_path() {
+    let (listener, target) = listen("sslmode=disable").await;
+    let server = async {
+        let (mut server, _) = listener.accept().await.unwrap();
+        let startup = body(&mut server).await;
+        server.write_all(READY).await.unwrap();
+        (startup, server)
+    };
+    let (connection, (startup, _server)) = tokio::join!(Connection::open(&target, true), server);
+    assert!(connection.is_ok());
+    assert!(String::from_utf8_lossy(&startup).contains("\0search_path\0pg_catalog\0"));
+}

@@ -87,7 +87,7 @@ pub(super) fn end_of_timeline(history: &str, timeline: u32) -> Option<u64> {
 pub(super) async fn confirmed_place(target: &Target, subscription: &Subscription) -> Result<u64> {
     let mut publisher = Connection::open(target, false).await.map_err(publisher_error)?;
     let sql = format!(
-        "SELECT confirmed_flush_lsn FROM pg_catalog.pg_replication_slots WHERE slot_name = {}",
+        "SELECT confirmed_flush_lsn FROM pg_catalog.pg_replication_slots WHERE slot_name OPERATOR(pg_catalog.=) {}",
         quoted_list(subscription.slot.as_slice(), '\'')
     );
     let place = value(&mut publisher, &sql).await?.and_then(|text| text.parse::<Lsn>().ok());
