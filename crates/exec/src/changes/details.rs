@@ -1,7 +1,7 @@
 //! The properties of columns that only `wal2json` and `test_decoding` send. Tags never change.
 
 use meridian_catalog::{CatalogSnapshot, ColumnDesc, DatabaseId, TableDesc, quote_ident};
-use meridian_datum::{DataType, Result};
+use meridian_datum::{DataType, PostgresVersion, Result};
 use meridian_introspection::Speller;
 use meridian_stream::{ColumnDetails, TableDetails, TypeWords};
 use prost::Message;
@@ -62,7 +62,12 @@ pub(super) fn add(
     else {
         return;
     };
-    let speller = Speller { snapshot: catalog, database: &database.name };
+    let speller = Speller {
+        snapshot: catalog,
+        database: &database.name,
+        path: "public",
+        version: PostgresVersion::V15,
+    };
     let key = table.key_index().or_else(|| table.indexes.iter().find(|index| table.is_primary_key(index)));
     let details = |column: &ColumnDesc| {
         let beneath = if let DataType::User(user) = &column.ty { user.base() } else { None };

@@ -14,6 +14,7 @@ mod decoder;
 mod details;
 mod families;
 mod log_reader;
+mod names;
 mod pending;
 mod record;
 mod relation;

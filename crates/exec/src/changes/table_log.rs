@@ -5,12 +5,12 @@ use std::sync::Arc;
 use bytes::Bytes;
 use meridian_catalog::{CatalogSnapshot, Changes, Locality, Published, ROW_REGION, TableDesc, TableId};
 use meridian_datum::{DataType, Datum, EvalContext, Result, SqlError, encode_values, to_text};
-use meridian_introspection::reg_text;
 use meridian_keys::change_log::Lane;
 use meridian_plan::{Expr, published_rows};
 use meridian_stream::{Relation, RelationColumn, rendered};
 use prost::Message;
 
+use super::names::QualifiedNames;
 use super::record::{self, FAILED, NEW, OLD};
 use super::relation::{depth, relation};
 use crate::context::Statement;
@@ -65,6 +65,10 @@ enum Home {
 fn ordinal(table: &TableDesc, name: &str) -> Result<usize> {
     let found = table.columns.iter().position(|column| column.name == name);
     found.ok_or_else(|| SqlError::internal("a partition lacks a column of its table"))
+}
+
+fn has_names(ty: &DataType) -> bool {
+    ty.names_objects() || ty.holds_names()
 }
 
 impl TableLog {
@@ -178,7 +182,7 @@ impl TableLog {
         }
         let base = table.columns[ordinal].ty.base();
         // The numbers in `regclass` and its kin mean nothing to a subscriber.
-        let is_plain = DataType::from_oid(base.oid(), -1).is_some() && !base.names_objects();
+        let is_plain = DataType::from_oid(base.oid(), -1).is_some() && !has_names(&base);
         let type_name = relation.types.iter().find(|name| name.oid == column.type_oid);
         stored.push(record::Column {
             name: column.name.to_string(),
@@ -280,16 +284,12 @@ impl LoggedColumn {
     fn value(&self, stmt: &Statement, row: &[Datum]) -> Datum {
         let value = &row[self.ordinal];
         let Some(ty) = self.rendered_as.as_ref().filter(|_| !value.is_null()) else { return value.clone() };
-        let text = match value {
-            _ if ty.names_objects() => reg_text(
-                meridian_datum::plain::text_search::oid_in(value).unwrap_or_default(),
-                ty,
-                &stmt.catalog,
-                &*stmt.session,
-            ),
-            // The writer's DateStyle and extra_float_digits must not reach subscribers.
-            _ => to_text(&EvalContext::default(), value, ty),
-        };
+        // The writer's DateStyle, extra_float_digits and search path must not reach subscribers.
+        let mut context = EvalContext::default();
+        if has_names(ty) {
+            context.names = Some(Arc::new(QualifiedNames::of(stmt)));
+        }
+        let text = to_text(&context, value, ty);
         rendered(&text, value, ty)
     }
 }

@@ -1,21 +1,25 @@
-//! Spells types and defaults for the change log, whose readers have no catalog.
+//! Spells types, defaults and names of objects for the change log, whose readers have no catalog.
 
 use std::borrow::Cow;
 use std::net::SocketAddr;
 
 use meridian_catalog::{CatalogSnapshot, ColumnDesc};
-use meridian_datum::{DataType, Datum, Result, SqlError};
+use meridian_datum::{DataType, Datum, PostgresVersion, Result, SqlError};
 
 use super::describe::format_type;
 use super::{Scope, SessionInfo, stored_text};
 use crate::pg_catalog::relations::shown_default;
 
-/// Writes names as a session with the search path `public` sees them, so that the log does not depend on its writer.
+/// Writes names as a session with a fixed search path sees them, so that the log does not depend on its writer.
 pub struct Speller<'a> {
     /// The writer's catalog.
     pub snapshot: &'a CatalogSnapshot,
     /// The name of the logged table's database.
     pub database: &'a str,
+    /// The schema whose objects need no qualifier.
+    pub path: &'a str,
+    /// Decides which built-in functions have names.
+    pub version: PostgresVersion,
 }
 
 impl Speller<'_> {
@@ -55,7 +59,11 @@ impl SessionInfo for Speller<'_> {
     }
 
     fn search_path(&self) -> Vec<String> {
-        vec!["public".to_owned()]
+        vec![self.path.to_owned()]
+    }
+
+    fn postgres_version(&self) -> PostgresVersion {
+        self.version
     }
 
     fn backend_pid(&self) -> i32 {

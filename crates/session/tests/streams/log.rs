@@ -51,7 +51,7 @@ async fn a_migration_sends_each_row_as_its_statement_saw_it() {
                  UPDATE r SET n = 7 WHERE id = 1; CREATE TABLE c AS SELECT 'r'::regclass; DROP TABLE r, c; DROP TYPE size;
                  COMMIT";
     let sent = sent_after(&[TABLE, PUBLICATION], &[block]).await;
-    assert_eq!(sent, ["I t N:1,1", "I t N:2,s", "U r N:1,small,7", "I c N:r"]);
+    assert_eq!(sent, ["I t N:1,1", "I t N:2,s", "U r N:1,small,7", "I c N:public.r"]);
 }
 
 #[tokio::test]
