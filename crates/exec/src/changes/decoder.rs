@@ -27,6 +27,10 @@ struct SentTable {
     columns: Vec<u32>,
     /// The subscriber's publications, as indexes into [`record::Row::matches`].
     routes: Vec<usize>,
+    /// Those that know a partition as a table further down. As in PostgreSQL, they add only the kinds of changes in
+    /// `omitted`, which none of `routes` publishes.
+    lower_routes: Vec<usize>,
+    omitted: u32,
     truncates: bool,
 }
 
@@ -112,11 +116,12 @@ impl SentTable {
             wanted.publications.contains(publication)
                 || followed.iter().any(|(id, name)| id == publication_id || name == publication)
         };
-        let mut routes: Vec<usize> = (0..table.routes.len()).filter(is_wanted).collect();
+        let routes: Vec<usize> = (0..table.routes.len()).filter(is_wanted).collect();
         let Some(shape) = routes.iter().map(shape_of).min_by_key(|shape| shape.depth) else {
             return Ok(None);
         };
-        routes.retain(|route| shape_of(route).oid == shape.oid);
+        let (routes, lower_routes): (Vec<usize>, Vec<usize>) =
+            routes.into_iter().partition(|route| shape_of(route).oid == shape.oid);
         if routes.iter().any(|route| shape_of(route) != shape) {
             return Err(different_column_lists(&shape.schema, &shape.name));
         }
@@ -155,13 +160,26 @@ impl SentTable {
         if wanted.is_whole_log() {
             relation.details = super::details::read(table, shape, &columns)?;
         }
-        let truncates = routes.iter().any(|route| table.routes[*route].truncates);
-        Ok(Some(SentTable { relation: Arc::new(relation), types, columns, routes, truncates }))
+        let truncates = routes.iter().chain(&lower_routes).any(|route| table.routes[*route].truncates);
+        let omitted = routes.iter().fold(u32::MAX, |all, route| all & table.routes[*route].omitted);
+        Ok(Some(SentTable {
+            relation: Arc::new(relation),
+            types,
+            columns,
+            routes,
+            lower_routes,
+            omitted,
+            truncates,
+        }))
     }
 
     /// An update that enters or leaves the filters becomes an insert or a delete.
     fn send(&self, row: &record::Row, at: Timestamp, out: &mut Output) -> Result<()> {
-        let matches = self.routes.iter().fold(0, |all, route| all | row.matches[*route]);
+        let matches_of = |routes: &[usize]| routes.iter().fold(0, |all, route| all | row.matches[*route]);
+        let matches = match (matches_of(&self.routes), matches_of(&self.lower_routes)) {
+            (0, lower) if self.omitted & record::kind(lower) != 0 => lower,
+            (matches, _) => matches,
+        };
         if matches & FAILED != 0 {
             let message =
                 format!("a row filter of table \"{}\" has failed: {}", self.relation.name, row.failure);

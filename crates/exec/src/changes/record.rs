@@ -147,12 +147,20 @@ pub(super) struct Route {
     /// The publication's id, which a rename keeps; 0 where release 0.3 has written the log.
     #[prost(uint32, tag = "135")]
     pub(super) publication_id: u32,
+    /// The [`kind`]s of changes that it does not publish; 0 before version 6 of the cluster.
+    #[prost(uint32, tag = "600")]
+    pub(super) omitted: u32,
 }
 
 /// Bits of [`Row::matches`]: the publication sends the old row, the new row, or its filter has failed.
 pub(super) const OLD: u8 = 1;
 pub(super) const NEW: u8 = 2;
 pub(super) const FAILED: u8 = 4;
+
+/// The bit of [`Route::omitted`] for a change with the old row, the new row or both.
+pub(super) fn kind(matches: u8) -> u32 {
+    1 << (matches & (OLD | NEW))
+}
 
 /// An insert, an update or a delete.
 #[derive(Clone, PartialEq, Message)]

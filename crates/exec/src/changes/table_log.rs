@@ -67,6 +67,12 @@ fn ordinal(table: &TableDesc, name: &str) -> Result<usize> {
     found.ok_or_else(|| SqlError::internal("a partition lacks a column of its table"))
 }
 
+/// See [`record::Route::omitted`].
+fn omitted(changes: Changes) -> u32 {
+    let kinds = [(NEW, changes.inserts), (OLD | NEW, changes.updates), (OLD, changes.deletes)];
+    kinds.into_iter().filter(|(_, is_sent)| !is_sent).map(|(matches, _)| record::kind(matches)).sum()
+}
+
 fn has_names(ty: &DataType) -> bool {
     ty.names_objects() || ty.holds_names()
 }
@@ -112,6 +118,7 @@ impl TableLog {
                 publication_id: publication.head.id.0,
                 shape: at as u32,
                 truncates: published.changes.truncates,
+                omitted: if catalog.has(meridian_types::Gate::Sql6) { omitted(published.changes) } else { 0 },
             });
         }
         super::details::add(catalog, first.database(), table, &mut stored.columns);
