@@ -97,7 +97,7 @@ impl Connection {
                 Err(error) => Err(error.into()),
             },
             _ if is_optional => Ok(Box::new(tcp)),
-            _ => Err(PublisherError::Target("server does not support SSL, but SSL was required".into())),
+            _ => Err(io::Error::other("server does not support SSL, but SSL was required").into()),
         }
     }
 

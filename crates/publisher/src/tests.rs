@@ -93,3 +93,16 @@ async fn a_replication_connection_has_its_own_search_path() {
     assert!(connection.is_ok());
     assert!(String::from_utf8_lossy(&startup).contains("\0search_path\0pg_catalog\0"));
 }
+
+#[tokio::test]
+async fn a_server_without_tls_is_no_fault_of_the_connection_string() {
+    let (listener, target) = listen("sslmode=require").await;
+    let server = async {
+        let (mut server, _) = listener.accept().await.unwrap();
+        body(&mut server).await;
+        server.write_all(b"N").await.unwrap();
+        server
+    };
+    let (connection, _server) = tokio::join!(Connection::open(&target, true), server);
+    assert!(matches!(connection, Err(PublisherError::Io(_))));
+}
