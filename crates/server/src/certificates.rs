@@ -170,7 +170,9 @@ impl NodeSecurity {
 }
 
 /// The inode and the time of the last change of each certificate, list and key, through symbolic links.
-fn files(dir: &Path) -> BTreeMap<PathBuf, (u64, Option<SystemTime>)> {
+pub(crate) type Files = BTreeMap<PathBuf, (u64, Option<SystemTime>)>;
+
+pub(crate) fn files(dir: &Path) -> Files {
     let paths = fs::read_dir(dir).into_iter().flatten().flatten().map(|entry| entry.path());
     let state = |path: PathBuf| {
         let metadata = fs::metadata(&path).ok()?;
@@ -183,10 +185,12 @@ fn files(dir: &Path) -> BTreeMap<PathBuf, (u64, Option<SystemTime>)> {
 }
 
 /// Calls `renew` whenever the folder's files have changed, until the runtime ends. Kubernetes renews a Secret's files and
-/// sends no signal.
-pub(crate) async fn renew_on_change(dir: Option<PathBuf>, renew: impl Fn() -> Result<(), ServerError>) {
-    let Some(dir) = dir else { return };
-    let mut read = files(&dir);
+/// sends no signal. `read` is their state from before they were read, so that no change is missed.
+pub(crate) async fn renew_on_change(
+    dir: PathBuf,
+    mut read: Files,
+    renew: impl Fn() -> Result<(), ServerError>,
+) {
     let mut before = read.clone();
     loop {
         tokio::time::sleep(WATCH_EVERY).await;

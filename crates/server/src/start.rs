@@ -50,7 +50,7 @@ pub fn start(options: StartOptions, runtimes: &Runtimes) -> BoxFuture<'_, Result
         for flaw in meridian_storage_rocksdb::missing_build_flags() {
             tracing::warn!("{flaw}");
         }
-        let security = certificates::of_node(options.certs.as_deref())?;
+        let access = follow_files(&options)?;
         // The wish to stop comes first: clients are still served then, and what serves them ends with the shutdown.
         let stop = shutdown::on_signal();
         let http = http::EarlyPort::open(options.http).await;
@@ -68,7 +68,7 @@ pub fn start(options: StartOptions, runtimes: &Runtimes) -> BoxFuture<'_, Result
         let folder = Arc::new(folder);
         let detail = tokio::select! {
             // A node that must not vote ends by itself, too.
-            ended = run(options, address, runtimes, security, folder.clone(), http, stop) => match folder.went_back() {
+            ended = run(options, address, runtimes, access, folder.clone(), http, stop) => match folder.went_back() {
                 Some(detail) => detail,
                 None => {
                     if matches!(ended, Err(ServerError::Refused(Refused::Decommissioned(_)))) {
@@ -89,6 +89,22 @@ pub fn start(options: StartOptions, runtimes: &Runtimes) -> BoxFuture<'_, Result
         }
         Err(ServerError::LogLost { path: folder.path().to_path_buf(), detail })
     })
+}
+
+/// Reads certificates and rules, and again when they change and at SIGHUP. This begins before the data is opened, which
+/// can take minutes: a change in that time must count, and SIGHUP ends a process that has no handler.
+fn follow_files(options: &StartOptions) -> Result<(NodeSecurity, Arc<AccessRules>), ServerError> {
+    let watched = options.certs.as_ref().map(|dir| (dir.clone(), certificates::files(dir)));
+    let security = certificates::of_node(options.certs.as_deref())?;
+    let rules = Arc::new(login_rules::read(options)?);
+    let (renewed, dir, reloaded) = (security.clone(), options.certs.clone(), rules.clone());
+    let renew = move || renewed.reload(dir.as_deref());
+    meridian_loops::spawn_permanent(login_rules::watch(rules.clone()));
+    if let Some((dir, read)) = watched {
+        meridian_loops::spawn_permanent(certificates::renew_on_change(dir, read, renew.clone()));
+    }
+    shutdown::reload_on_hangup(move || [renew(), login_rules::reload(&reloaded)]);
+    Ok((security, rules))
 }
 
 /// Starts the same command in the place of this process, of which nothing can go on. Returns only if that fails.
@@ -144,7 +160,7 @@ async fn run(
     options: StartOptions,
     advertise: String,
     runtimes: &Runtimes,
-    security: NodeSecurity,
+    (security, rules): (NodeSecurity, Arc<AccessRules>),
     folder: Arc<Folder>,
     http: http::EarlyPort,
     stop: CancellationToken,
@@ -156,16 +172,9 @@ async fn run(
     if let Some(clients) = security.clients.as_ref().filter(|_| options.allows_unencrypted) {
         clients.allow_unencrypted();
     }
-    let rules = Arc::new(login_rules::read(&options)?);
-    meridian_loops::spawn_permanent(login_rules::watch(rules.clone()));
     let pg = bind_pg(options.pg, security.clients.clone(), rules.clone(), options.proxies.clone())?;
     let peers = Peers::new(security.peers.clone());
-    let certificates = security.clone();
-    let dir = options.certs.clone();
-    let renew = move || certificates.reload(dir.as_deref());
-    meridian_loops::spawn_permanent(certificates::renew_on_change(options.certs.clone(), renew.clone()));
-    let logins = Logins::new(security.clients.clone(), rules.clone(), options.http_login);
-    shutdown::reload_on_hangup(move || [renew(), login_rules::reload(&rules)]);
+    let logins = Logins::new(security.clients.clone(), rules, options.http_login);
     let security = security.peers;
     let http = http.into_listener().await?;
     let address = options.listen;

@@ -173,6 +173,36 @@ async fn certificates_are_read_again() {
     assert!(both().iter().all(|part| is_in(&new, part)));
 }
 
+/// The port for HTTP opens after the certificates are read, and before the data is.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_node_that_opens_its_data_notices_new_certificates_and_survives_a_hangup() {
+    let mut cluster = Cluster::start(ClusterKind::Secure, "early-reload").await;
+    for (days, is_signalled) in [(10_usize, false), (20, true)] {
+        cluster.kill(0);
+        cluster.restart(0);
+        while TcpStream::connect(("127.0.0.1", cluster.http_port(0))).is_err() {
+            assert_eq!(cluster.ended(0), None, "{}", cluster.log(0));
+            tokio::time::sleep(Duration::from_millis(1)).await;
+        }
+        cluster.signal(0, "STOP");
+        let made = Command::new(meridian_sql_tests::meridian_binary())
+            .args(["cert", "revoke", "--days", &days.to_string(), "--certs"])
+            .arg(cluster.certs())
+            .output()
+            .unwrap();
+        assert!(made.status.success());
+        if is_signalled {
+            cluster.signal(0, "HUP");
+        }
+        cluster.signal(0, "CONT");
+        eventually("the new list is in force", Duration::from_secs(60), || async {
+            let left = cluster.metric(0, "meridian_revocation_list_seconds");
+            left.is_some_and(|seconds| seconds.div_ceil(86_400) == days)
+        })
+        .await;
+    }
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_rules_see_the_client_that_a_balancer_names() {
     let mut cluster = Cluster::start(ClusterKind::Processes, "proxy").await;
