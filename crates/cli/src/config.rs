@@ -1,7 +1,7 @@
 //! The configuration file of `meridian start`: a TOML table whose keys are flags.
 //!
 //! Precedence is flag, then `MERIDIAN_*` variable, then file. The file's keys become flags in front of the user's own,
-//! unless the variable is set; later flags win over earlier ones. Other commands have other flags and read no file.
+//! unless that flag or its variable is given: clap would join two lists. Other commands read no file.
 
 use std::ffi::{OsStr, OsString};
 use std::path::PathBuf;
@@ -62,9 +62,9 @@ fn expand_with(
         Ok(table) => table,
         Err(error) => return Err(ConfigError::Malformed { path, error: placed(&text, &error) }),
     };
-    let is_variable = |flag: &str| {
+    let is_given = |flag: &str| {
         let name = format!("MERIDIAN_{}", flag.to_uppercase().replace('-', "_"));
-        variable(&name).is_some()
+        variable(&name).is_some() || has_flag(&args, flag)
     };
     let mut flags = Vec::new();
     for (key, value) in table {
@@ -74,7 +74,7 @@ fn expand_with(
             f if f == *b => Some(*a),
             _ => None,
         });
-        if is_variable(&flag) || rival.is_some_and(|r| is_variable(r) || has_flag(own, r)) {
+        if is_given(&flag) || rival.is_some_and(is_given) {
             continue;
         }
         if !value.is_bool() && is_switch(&flag) {
@@ -84,6 +84,7 @@ fn expand_with(
         match flag_value(&value) {
             Some(None) => flags.push(flag.into()),
             Some(Some(text)) if text == "false" && value.is_bool() => {}
+            Some(Some(_)) if value.as_array().is_some_and(Vec::is_empty) => {}
             Some(Some(text)) => flags.extend([flag.into(), OsString::from(text)]),
             None => return Err(ConfigError::BadValue { path, key }),
         }
@@ -132,9 +133,9 @@ fn has_flag(args: &[OsString], name: &str) -> bool {
         .any(|a| a == name || a.strip_prefix(name).is_some_and(|rest| rest.starts_with('=')))
 }
 
-/// The value of a flag, `--name value` or `--name=value`.
+/// The last value of a flag, `--name value` or `--name=value`.
 fn flag_in(args: &[OsString], name: &str) -> Option<OsString> {
-    let at = args.iter().position(|a| has_flag(std::slice::from_ref(a), name))?;
+    let at = args.iter().rposition(|a| has_flag(std::slice::from_ref(a), name))?;
     match args[at].to_str()?.split_once('=') {
         Some((_, value)) => Some(value.into()),
         None => args.get(at + 1).cloned(),
@@ -197,7 +198,25 @@ mod tests {
         {
             assert_eq!(expanded(line, "certs = 'x'", &[]), line);
         }
-        assert_eq!(expanded("meridian start --pg a", "pg = 'b'", &[]), "meridian start --pg b --pg a");
+        assert_eq!(expanded("meridian start --http a", "pg = 'b'", &[]), "meridian start --pg b --http a");
+    }
+
+    #[test]
+    fn a_flag_replaces_the_files_value_or_list() {
+        let file = "pg = 'b'\njoin = ['b', 'c']\nproxy_from = ['10.0.0.0/8']\ncores = 3";
+        let line = "meridian --cores 1 start --pg a --join a --proxy-from=10.0.0.1";
+        assert_eq!(expanded(line, file, &[]), line);
+    }
+
+    #[test]
+    fn an_empty_list_gives_no_flag() {
+        assert_eq!(expanded("meridian start", "time_masters = []\nproxy_from = []", &[]), "meridian start");
+    }
+
+    #[test]
+    fn the_last_file_is_read() {
+        let right = "meridian start --zone a --config missing --config FILE";
+        assert_eq!(expanded("meridian start --config missing --config FILE", "zone = 'a'", &[]), right);
     }
 
     #[test]
