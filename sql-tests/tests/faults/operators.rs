@@ -1,8 +1,9 @@
 //! What operators type, and what keeps strangers out.
 
 use std::process::Command;
+use std::time::Duration;
 
-use meridian_sql_tests::{Cluster, ClusterKind, meridian_binary, skip};
+use meridian_sql_tests::{Cluster, ClusterKind, eventually, meridian_binary, skip};
 
 /// Wrong flags, a taken port, a locked and a foreign data folder: one line, exit status 1 (2 for usage).
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -26,6 +27,17 @@ async fn start_refuses_what_it_must() {
     let data = command.iter().position(|a| a == "--data").unwrap() + 1;
     command[data] = file.display().to_string();
     assert_eq!(run(&command).0, Some(1));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_demo_refuses_fewer_nodes_than_its_data_has() {
+    let mut cluster = Cluster::start(ClusterKind::Demo, "fewer").await;
+    cluster.kill(0);
+    cluster.restart_with(0, &["--nodes", "1"]);
+    eventually("the demo names the mistake", Duration::from_secs(30), || async {
+        cluster.log(0).contains("not 1: give the same --nodes")
+    })
+    .await;
 }
 
 /// What a psql user types first.
