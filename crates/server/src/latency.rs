@@ -75,6 +75,9 @@ impl Latency {
 
 fn parse(text: &str) -> Result<(LatencyTable, Vec<String>), String> {
     let table: Table = toml::from_str(text).map_err(|e| e.message().to_string())?;
+    if table.regions.is_empty() {
+        return Err("no region is listed".to_owned());
+    }
     let mut latencies = LatencyTable::none();
     for region in &table.regions {
         latencies.set(region, region, one_way(table.local_ms)?);
@@ -122,5 +125,6 @@ mod tests {
         );
         assert!(parse("regions = ['a']\nlocal_ms = -1").is_err());
         assert!(parse("regions = ['a']\nspeed = 1").is_err());
+        assert!(parse("regions = []").is_err());
     }
 }
