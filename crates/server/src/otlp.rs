@@ -47,11 +47,12 @@ impl FromStr for Collector {
         }
         let is_plain = uri.scheme_str() == Some("http") && uri.query().is_none() && !url.contains('@');
         let host = uri.host().filter(|host| is_plain && !host.is_empty()).ok_or(FORM)?;
+        let port = match uri.authority().and_then(|all| all.as_str().strip_prefix(host)) {
+            Some("") => 80,
+            _ => uri.port_u16().ok_or(FORM)?,
+        };
         let base = uri.path().trim_end_matches('/').trim_end_matches(PATH);
-        Ok(Collector {
-            address: format!("{host}:{}", uri.port_u16().unwrap_or(80)),
-            path: format!("{base}{PATH}"),
-        })
+        Ok(Collector { address: format!("{host}:{port}"), path: format!("{base}{PATH}") })
     }
 }
 
@@ -142,5 +143,6 @@ mod tests {
         {
             assert!(parts(url).is_err(), "{url}");
         }
+        assert!(parts("http://localhost:99999").is_err() && parts("http://localhost:4318x").is_err());
     }
 }
