@@ -338,10 +338,10 @@ fn too_high() -> ServerError {
 fn form_cluster(nodes: &[Prepared]) -> Result<(), ServerError> {
     let identities: Vec<_> = nodes.iter().map(|n| n.folder.identity()).collect::<Result<_, _>>()?;
     let records: Vec<NodeAddress> = nodes.iter().map(|n| n.admin.me()).collect();
-    // Folders beyond `--nodes` are not opened, so only the first node's plan tells of them.
+    // Folders beyond `--nodes` are not opened, so only the first node's plan tells of them. A majority still works.
     let planned = nodes[0].folder.plan()?.map_or(0, |plan| plan.nodes.len());
     let found = identities.iter().flatten().count();
-    let count = if planned > nodes.len() { planned } else { found };
+    let count = if planned >= 2 * nodes.len() { planned } else { found };
     let mut plan = match count {
         0 => Some(meridian_member::requests(
             ClusterId::new(rand::random()),
