@@ -1,5 +1,7 @@
 //! Checks the privileges for a schema change. Its plan is never cached, so they are checked while binding.
 
+use std::collections::BTreeSet;
+
 use meridian_catalog::{
     ColumnId, IndexId, Object, ObjectId, Part, Privileges, Returns, SchemaId, Securable, TableId, TableRef,
     must_be_owner, permission_denied,
@@ -250,7 +252,26 @@ impl DdlBinder<'_> {
                     _ => Ok(()),
                 })
             }
-            Ddl::Several(changes) => changes.iter().try_for_each(|change| self.permit(change)),
+            Ddl::Several(changes) => {
+                // The owner of a partitioned table indexes its partitions, whoever owns them. An index's expressions
+                // read no table and write nothing, so they cannot use the rights of a partition's writers.
+                let below: BTreeSet<TableId> = match changes.last() {
+                    Some(Ddl::CreateIndex { table, .. }) if table.partitioning.is_some() => {
+                        self.owner_of(table.id.into())?;
+                        self.ctx
+                            .snapshot
+                            .partition_tree(table.id)
+                            .into_iter()
+                            .map(|partition| partition.id)
+                            .collect()
+                    }
+                    _ => BTreeSet::new(),
+                };
+                changes.iter().try_for_each(|change| match change {
+                    Ddl::CreateIndex { table, .. } if below.contains(&table.id) => Ok(()),
+                    _ => self.permit(change),
+                })
+            }
             Ddl::Nothing
             | Ddl::CreateDatabase { .. }
             | Ddl::Drop(_)
