@@ -456,13 +456,41 @@ impl Expr {
     /// each row, and none without rows.
     pub fn is_refused_null(&self) -> bool {
         let Expr::Domain { input, rules } = self else { return false };
-        let mut tests_for_null = |e: &Expr| match e {
-            Expr::IsNull { negated, .. } => *negated,
-            Expr::Not(inner) => matches!(**inner, Expr::IsNull { .. }),
-            _ => matches!(e, Expr::Coalesce { .. } | Expr::IsDistinct { .. } | Expr::IsBool { .. }),
-        };
         input.as_const().is_some_and(Datum::is_null)
-            && (rules.not_null || rules.checks.iter().any(|(_, check)| check.any(&mut tests_for_null)))
+            && (rules.not_null || !rules.checks.iter().all(|(_, check)| check.admits_null_row()))
+    }
+
+    /// `true` if a condition is known not to be false when all columns are NULL.
+    fn admits_null_row(&self) -> bool {
+        match self {
+            Expr::And(parts) => parts.iter().all(Expr::admits_null_row),
+            Expr::Or(parts) => parts.iter().any(Expr::admits_null_row),
+            Expr::IsNull { input, negated: false } => input.is_null_for_null_row(),
+            _ => self.is_null_for_null_row(),
+        }
+    }
+
+    /// `true` if a value is known to be NULL when all columns are.
+    fn is_null_for_null_row(&self) -> bool {
+        match self {
+            Expr::Column { .. } => true,
+            Expr::Cast { input, .. } | Expr::Not(input) | Expr::InSet { input, .. } => {
+                input.is_null_for_null_row()
+            }
+            Expr::And(parts) | Expr::Or(parts) => parts.iter().all(Expr::is_null_for_null_row),
+            Expr::Call { function, args } => {
+                function.def.strict && args.iter().any(Expr::is_null_for_null_row)
+            }
+            Expr::AnyAll { function, left, array, .. } => {
+                let has_elements = match &**array {
+                    Expr::Const(Datum::Array(values), _) => !values.is_empty(),
+                    Expr::Array { elements, .. } => elements.iter().any(|element| !element.ty().is_array()),
+                    _ => false,
+                };
+                has_elements && function.def.strict && left.is_null_for_null_row()
+            }
+            _ => false,
+        }
     }
 
     /// Whether a subquery is in it.
