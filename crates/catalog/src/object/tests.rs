@@ -74,6 +74,7 @@ fn positive() -> TypeDesc {
             not_null: true,
             not_null_name: None,
             default,
+            ignores_base_default: false,
             checks: vec![check],
         }),
     )

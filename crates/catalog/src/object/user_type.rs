@@ -67,6 +67,8 @@ pub struct DomainDesc {
     pub not_null_name: Option<String>,
     /// The default of columns that have none themselves, as SQL text.
     pub default: Option<String>,
+    /// `false` for a domain from before cluster version 6. Without a default of its own, that has its base's current one.
+    pub ignores_base_default: bool,
     /// What is asked of values, in the order in which it was.
     pub checks: Vec<DomainCheck>,
 }
@@ -276,6 +278,8 @@ struct DomainRecord {
     checks: Vec<CheckRecord>,
     #[prost(string, optional, tag = "320")]
     not_null_name: Option<String>,
+    #[prost(bool, tag = "620")]
+    ignores_base_default: bool,
 }
 
 impl DomainRecord {
@@ -291,6 +295,7 @@ impl DomainRecord {
             not_null: d.not_null,
             not_null_name: d.not_null_name.clone(),
             default: d.default.clone(),
+            ignores_base_default: d.ignores_base_default,
             checks: d.checks.iter().map(check).collect(),
         }
     }
@@ -302,6 +307,7 @@ impl DomainRecord {
             not_null: self.not_null,
             not_null_name: self.not_null_name,
             default: self.default,
+            ignores_base_default: self.ignores_base_default,
             checks: self.checks.into_iter().map(check).collect(),
         })
     }

@@ -443,10 +443,18 @@ impl Renumber<'_> {
             }
             TypeKind::Multirange(range) => TypeKind::Multirange(self.of_object(range)),
             TypeKind::Domain(domain) => {
-                let DomainDesc { base, not_null, not_null_name, default, mut checks } = domain;
+                let DomainDesc { base, not_null, not_null_name, default, ignores_base_default, mut checks } =
+                    domain;
                 checks.iter_mut().for_each(|check| check.expr = self.text(std::mem::take(&mut check.expr)));
                 let default = default.map(|text| self.text(text));
-                TypeKind::Domain(DomainDesc { base: self.ty(base), not_null, not_null_name, default, checks })
+                TypeKind::Domain(DomainDesc {
+                    base: self.ty(base),
+                    not_null,
+                    not_null_name,
+                    default,
+                    ignores_base_default,
+                    checks,
+                })
             }
             TypeKind::Composite(CompositeDesc { relation, fields, dropped }) => {
                 TypeKind::Composite(CompositeDesc {

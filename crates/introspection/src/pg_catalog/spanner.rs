@@ -29,7 +29,14 @@ pub(super) fn listed_type(ctx: Context<'_>) -> Option<TypeDesc> {
     let head =
         Head { id: ObjectId(OID), schema, name: NAME.into(), owner: "root".into(), notes: Notes::default() };
     let base = DataType::TimestampTz;
-    let domain = DomainDesc { base, not_null: false, not_null_name: None, default: None, checks: Vec::new() };
+    let domain = DomainDesc {
+        base,
+        not_null: false,
+        not_null_name: None,
+        default: None,
+        ignores_base_default: false,
+        checks: Vec::new(),
+    };
     Some(TypeDesc { head, array_oid: ARRAY_OID, kind: TypeKind::Domain(domain) })
 }
 

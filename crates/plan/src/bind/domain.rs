@@ -189,6 +189,9 @@ impl Resolver<'_> {
         let DataType::User(of) = ty else { return None };
         let Some(Object::Type(desc)) = self.ctx.snapshot.object(ObjectId(of.oid)) else { return None };
         let domain = desc.domain()?;
+        if domain.ignores_base_default {
+            return domain.default.clone();
+        }
         domain.default.clone().or_else(|| self.domain_default(&domain.base))
     }
 }

@@ -6,6 +6,7 @@ use meridian_catalog::{
     DomainCheck, DomainDesc, Object, ObjectId, Part, TableRef, TypeDesc, TypeKind, quote_ident,
 };
 use meridian_datum::{DataType, Result, SqlError, SqlState};
+use meridian_types::Gate;
 use sqlparser::ast;
 
 use super::DdlBinder;
@@ -50,8 +51,14 @@ impl DdlBinder<'_> {
             let message = format!("more than {DEPTH_MAX} domains lie one beneath the other");
             return Err(SqlError::new(SqlState::STATEMENT_TOO_COMPLEX, message));
         }
-        let mut domain =
-            DomainDesc { base, not_null: false, not_null_name: None, default: None, checks: Vec::new() };
+        let mut domain = DomainDesc {
+            base,
+            not_null: false,
+            not_null_name: None,
+            default: None,
+            ignores_base_default: false,
+            checks: Vec::new(),
+        };
         let mut said_null = None;
         let mut collation = None;
         for rule in rules {
@@ -90,7 +97,8 @@ impl DdlBinder<'_> {
                 }
             }
         }
-        domain.default = domain.default.take().or_else(|| self.default_beneath(&domain.base));
+        domain.default = domain.default.take().or_else(|| self.resolver.domain_default(&domain.base));
+        domain.ignores_base_default = self.may_ignore_default_of(&domain.base);
         let mut ddl = new_type(schema, own, TypeKind::Domain(domain));
         if let Ddl::CreateObject(object) = &mut ddl {
             object.head_mut().notes.set_collation(meridian_catalog::Part::Whole, collation);
@@ -98,12 +106,9 @@ impl DdlBinder<'_> {
         Ok(ddl)
     }
 
-    /// The default of the nearest domain in a base type that has one. It would apply to a domain without its own.
-    fn default_beneath(&self, base: &DataType) -> Option<String> {
-        let DataType::User(own) = base else { return None };
-        let Some(Object::Type(desc)) = self.ctx.snapshot.object(ObjectId(own.oid)) else { return None };
-        let domain = desc.domain()?;
-        domain.default.clone().or_else(|| self.default_beneath(&domain.base))
+    /// `true` if a domain over this base can record that it does not follow the base's default.
+    fn may_ignore_default_of(&self, base: &DataType) -> bool {
+        base.is_domain() && self.ctx.snapshot.has(Gate::Sql6)
     }
 
     /// A default as it was written, once it has been found to be one of the base type.
@@ -160,9 +165,11 @@ impl DdlBinder<'_> {
         let mut proven = None;
         match change {
             DomainChange::SetDefault(e) => {
+                domain.ignores_base_default = self.may_ignore_default_of(&domain.base);
                 domain.default = match e {
                     Some(e) => self.domain_default_text(e, own, &domain.base)?,
-                    None => self.default_beneath(&domain.base).map(|_| "NULL".to_owned()),
+                    None if domain.ignores_base_default => None,
+                    None => self.resolver.domain_default(&domain.base).map(|_| "NULL".to_owned()),
                 };
             }
             DomainChange::SetNotNull(true) | DomainChange::Add(DomainRule::NotNull { .. }) => {
