@@ -6,6 +6,7 @@ use meridian_datum::{
 };
 use sqlparser::ast::{self, ArrayElemTypeDef, CharacterLength, ExactNumberInfo, TimezoneInfo};
 
+use super::ddl::unstable::is_unstable_cast;
 use super::row::is_record;
 use super::{At, Binder, Resolver, names_of};
 use crate::expr::Expr;
@@ -140,11 +141,23 @@ impl Binder<'_> {
         let immutable = is_immutable_cast(&from, to);
         if immutable
             && let Expr::Const(value, _) = &expr
+            && (self.binds_definition() || !is_unstable_cast(&from, to))
             && let Ok(v) = meridian_datum::fold(|| cast(self.ctx.eval, value.clone(), &from, to, context))
         {
             return Ok(Expr::Const(v, to.of_values()));
         }
         Ok(Expr::Cast { input: Box::new(expr), from, to: to.clone(), context })
+    }
+
+    /// `true` within a definition or a function that one may use. Stored entries rely on its casts of constants being
+    /// folded, whereas a statement's plan may run again under other settings.
+    fn binds_definition(&self) -> bool {
+        self.only_defines
+            || self.findings.is_some()
+            || self.resolver.is_in_definition
+            || self.draft.collations.in_definition
+            || self.draft.inlines_ctes
+            || self.nesting.is_inlining()
     }
 
     fn coerce_unknown(

@@ -82,7 +82,7 @@ mod truncate;
 mod ttl;
 mod typed_table;
 mod unnumbered;
-mod unstable;
+pub(super) mod unstable;
 mod user_type;
 mod users;
 mod view;

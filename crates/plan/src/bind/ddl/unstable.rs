@@ -33,7 +33,8 @@ pub(super) fn is_unstable(written: &ast::Expr, bound: &Expr) -> bool {
         })
 }
 
-fn is_unstable_cast(from: &DataType, to: &DataType) -> bool {
+/// `true` if a cast follows the settings or an enum's labels.
+pub(in crate::bind) fn is_unstable_cast(from: &DataType, to: &DataType) -> bool {
     let (from, to) = (from.of_values(), to.of_values());
     if let (Some(from), Some(to)) = (from.element(), to.element()) {
         return !is_immutable_cast(&from, &to) || is_unstable_cast(&from, &to);
