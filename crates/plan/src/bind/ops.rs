@@ -264,9 +264,9 @@ impl Binder<'_> {
         }
     }
 
-    /// Compares one field of two rows. Rows within them are values, in which two NULLs are equal. That needs fields of
-    /// the same types.
-    fn compare_fields(&mut self, symbol: &str, l: Expr, r: Expr, at: u32) -> Result<Expr> {
+    /// Compares one field of two rows, or the operand of CASE. Rows are values there, in which two NULLs are equal. That
+    /// needs fields of the same types.
+    pub(super) fn compare_fields(&mut self, symbol: &str, l: Expr, r: Expr, at: u32) -> Result<Expr> {
         fn are_alike(l: &Expr, r: &Expr) -> bool {
             match (l, r) {
                 (Expr::Row(a), Expr::Row(b)) => {

@@ -31,7 +31,7 @@ impl Binder<'_> {
         for c in conditions {
             let test = self.expr(&c.condition, cx)?;
             tests.push(match &operand {
-                Some((o, at)) => self.compare("=", o.clone(), test, *at)?,
+                Some((o, at)) => self.compare_fields("=", o.clone(), test, *at)?,
                 None => self.coerce_bool(test, "CASE/WHEN", position(&c.condition))?,
             });
             values.push((self.expr(&c.result, cx)?, position(&c.result)));

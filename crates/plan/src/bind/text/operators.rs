@@ -312,6 +312,10 @@ impl<'q> Writer<'_, 'q> {
         let mut branches = Vec::with_capacity(conditions.len());
         for c in conditions {
             let condition = match operand {
+                // Within other rows, two rows are compared as values, as CASE does.
+                Some(o) if row_items(o).is_some() && self.are_alike(o, &c.condition) => {
+                    self.compare_rows("=", &[o], &[&c.condition])?
+                }
                 Some(o) if is_spelled_out => self.operator("=", o, &c.condition)?,
                 Some(o) => {
                     let left = if self.ty(o) == DataType::Unknown { DataType::Text } else { self.ty(o) };
@@ -328,6 +332,15 @@ impl<'q> Writer<'_, 'q> {
         };
         let operand = operand.filter(|_| !is_spelled_out).map(|o| self.settled(o)).transpose()?.map(Box::new);
         Ok(Node::Case { operand, branches, otherwise: Box::new(otherwise) })
+    }
+
+    /// `true` if the operand of CASE and a value behind WHEN have the same types in all fields.
+    fn are_alike(&self, operand: &'q ast::Expr, value: &'q ast::Expr) -> bool {
+        if let (Some(a), Some(b)) = (row_items(operand), row_items(value)) {
+            return a.len() == b.len() && a.into_iter().zip(b).all(|(x, y)| self.are_alike(x, y));
+        }
+        let ty = Some(self.ty(operand)).filter(|ty| *ty != DataType::Unknown).unwrap_or(DataType::Text);
+        ty.same_type(&self.ty(value)) && ty.is_comparable()
     }
 
     /// `NULLIF(value, other)`, whose result has the type `ty`.
