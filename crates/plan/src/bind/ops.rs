@@ -95,8 +95,7 @@ impl Binder<'_> {
         {
             return self.row_subquery(left, op, q, cx);
         }
-        let l = self.expr(left, cx)?;
-        let r = self.expr(right, cx)?;
+        let (l, r) = self.operands(left, op, right, cx)?;
         let at = self.operator_position(left, right);
         if *op == BinaryOperator::Overlaps {
             return self.overlaps(l, r, at);
@@ -131,6 +130,29 @@ impl Binder<'_> {
             _ => self.compare(&symbol, l, r, at)?,
         };
         self.with_key_of_ctid(compared, at)
+    }
+
+    /// Binds both operands. In a comparison, a literal under COLLATE gets its type from the other one.
+    fn operands(
+        &mut self,
+        left: &ast::Expr,
+        op: &BinaryOperator,
+        right: &ast::Expr,
+        cx: &mut Cx<'_, '_>,
+    ) -> Result<(Expr, Expr)> {
+        use BinaryOperator::{Eq, Gt, GtEq, Lt, LtEq, NotEq};
+        let is_collated = |e: &ast::Expr| {
+            matches!(op, Eq | NotEq | Lt | LtEq | Gt | GtEq)
+                && matches!(strip_nested(e), ast::Expr::Collate { expr, .. } if matches!(strip_nested(expr), ast::Expr::Value(_)))
+        };
+        if is_collated(left) {
+            let r = self.expr(right, cx)?;
+            return Ok((self.compared_with(left, &r.ty(), cx)?, r));
+        }
+        let l = self.expr(left, cx)?;
+        let r =
+            if is_collated(right) { self.compared_with(right, &l.ty(), cx)? } else { self.expr(right, cx)? };
+        Ok((l, r))
     }
 
     /// `(start, end) OVERLAPS (start, length)`
@@ -394,8 +416,9 @@ impl Binder<'_> {
         let at = list.first().map_or_else(|| position(whole), |f| self.operator_position(e, f));
         let left = self.expr(e, cx)?;
         let mut items = Vec::with_capacity(list.len());
+        let left_type = left.ty();
         for i in list {
-            items.push((self.expr(i, cx)?, position(i)));
+            items.push((self.compared_with(i, &left_type, cx)?, position(i)));
         }
         let is_constant = |(i, _): &(Expr, u32)| i.cols().is_empty();
         if !matches!(left, Expr::Row(_))
@@ -498,8 +521,9 @@ impl Binder<'_> {
             return self.between_symmetric(e, negated, low, high, at, cx);
         }
         let value = self.expr(e, cx)?;
-        let low = self.expr(low, cx)?;
-        let high = self.expr(high, cx)?;
+        let ty = value.ty();
+        let low = self.compared_with(low, &ty, cx)?;
+        let high = self.compared_with(high, &ty, cx)?;
         let (a, b) = if negated { ("<", ">") } else { (">=", "<=") };
         let parts = vec![self.compare(a, value.clone(), low, at)?, self.compare(b, value, high, at)?];
         Ok(if negated { disjunction(parts) } else { conjunction(parts) })

@@ -19,7 +19,7 @@ use meridian_catalog::collation::{
 };
 use meridian_catalog::{ObjectId, TableDesc};
 use meridian_datum::collation::{Collator, LABEL};
-use meridian_datum::{DataType, Result, SqlError, SqlState};
+use meridian_datum::{CastContext, DataType, Result, SqlError, SqlState};
 use sqlparser::ast;
 
 pub(crate) use self::carried::{OWN_KEY, own_key};
@@ -83,6 +83,8 @@ pub(super) struct Collations {
     /// The database's, once it is known.
     default: Cell<Option<Collation>>,
     has_labels: bool,
+    /// The type for an untyped operand of the COLLATE that is bound next.
+    untyped_as: Option<DataType>,
     /// The expression that is being bound is part of a table's or a domain's definition.
     pub(super) in_definition: bool,
     /// It lies below the mark for ASCII's [`cases`].
@@ -409,6 +411,22 @@ impl Binder<'_> {
         }
     }
 
+    /// Binds an operand that is compared with a value of the type `other`. A literal stays untyped under COLLATE, so
+    /// beside a `char(n)` its trailing blanks do not count.
+    pub(super) fn compared_with(
+        &mut self,
+        e: &ast::Expr,
+        other: &DataType,
+        cx: &mut Cx<'_, '_>,
+    ) -> Result<Expr> {
+        if matches!(other, DataType::Char(_))
+            && matches!(super::expr::strip_nested(e), ast::Expr::Collate { .. })
+        {
+            self.draft.collations.untyped_as = Some(other.without_modifier());
+        }
+        self.expr(e, cx)
+    }
+
     /// `e COLLATE name`
     pub(super) fn collate(
         &mut self,
@@ -416,7 +434,12 @@ impl Binder<'_> {
         name: &ast::ObjectName,
         cx: &mut Cx<'_, '_>,
     ) -> Result<Expr> {
-        let inner = self.typed_expr(e, cx)?;
+        let untyped_as = self.draft.collations.untyped_as.take();
+        let inner = self.expr(e, cx)?;
+        let inner = match untyped_as.filter(|_| inner.ty() == DataType::Unknown) {
+            Some(ty) => self.coerce(inner, &ty, CastContext::Implicit, position(e))?,
+            None => self.settle(inner)?,
+        };
         check_collatable(&inner.ty()).at(self.behind(e).max(position(e)))?;
         let oid = self.resolver.collation(&names_of(name)?).at(position_of(name))?;
         self.draft.collations.names_language |= self.collation_rules(oid)?.collator.is_some();

@@ -283,7 +283,11 @@ impl<'q> Writer<'_, 'q> {
             }
             A::Collate { expr, collation } => {
                 let collation = self.findings.lookups.collation(&names_of(collation)?)?;
-                Node::Collate { input: Box::new(self.settled(expr)?), collation }
+                let input = match (self.ty(expr), self.ty(e)) {
+                    (DataType::Unknown, ty @ DataType::Char(_)) => self.coerced(expr, &ty)?,
+                    _ => self.settled(expr)?,
+                };
+                Node::Collate { input: Box::new(input), collation }
             }
             A::Extract { .. }
             | A::Position { .. }
