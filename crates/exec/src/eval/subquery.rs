@@ -535,7 +535,9 @@ impl Scope<'_> {
     fn array_of_rows(&self, s: &Subquery, rows: &SubqueryRows) -> Result<Datum> {
         let element = s.ty.element().expect("ARRAY(subquery) has an array type");
         let values: Vec<Datum> = rows.rows.iter().map(|r| r[0].clone()).collect();
-        if s.plan.types[0].is_array() && !values.is_empty() {
+        // Values of a domain over an array are elements. Other arrays are joined into one with a dimension more.
+        let is_nested = matches!(element, meridian_datum::DataType::Array(_));
+        if s.plan.types[0].is_array() && !is_nested && !values.is_empty() {
             let function = lookup_aggregate("array_agg", std::slice::from_ref(&s.ty))?;
             let mut state = function.init();
             let column = Column::from_datums(&s.ty, values);

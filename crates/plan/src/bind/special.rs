@@ -77,24 +77,28 @@ impl Binder<'_> {
         }
         let ty = self.unify("ARRAY", &mut items)?;
         let elements = items.into_iter().map(|(e, _)| e).collect();
-        // Stored definitions keep the type that their columns and entries have.
-        let is_stored = self.resolver.stored.is_some()
-            || self.findings.is_some()
-            || matches!(
-                cx.clause,
-                Clause::Check
-                    | Clause::Default
-                    | Clause::IndexExpression
-                    | Clause::IndexPredicate
-                    | Clause::Generated
-            );
         if matches!(ty, DataType::Array(_))
-            && !is_stored
+            && self.may_nest_arrays(cx.clause)
             && matches!(self.common_declared(&a.elem), Some(DataType::User(_)))
         {
             return Ok(Expr::Array { elements, ty: DataType::array(ty) });
         }
         Ok(Expr::Array { elements, ty: array_of(ty)? })
+    }
+
+    /// `true` if values of a domain over an array become the elements of a new array, and not its rows. Stored
+    /// definitions keep the type that their columns and entries have.
+    pub(super) fn may_nest_arrays(&self, clause: Clause) -> bool {
+        self.resolver.stored.is_none()
+            && self.findings.is_none()
+            && !matches!(
+                clause,
+                Clause::Check
+                    | Clause::Default
+                    | Clause::IndexExpression
+                    | Clause::IndexPredicate
+                    | Clause::Generated
+            )
     }
 
     /// `ARRAY[...]::t[]`: the elements are cast, not the array, so that it may be empty.

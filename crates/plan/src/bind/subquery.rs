@@ -94,7 +94,14 @@ impl Binder<'_> {
         let [column] = bound.columns.as_slice() else {
             return Err(SqlError::new(SqlState::SYNTAX_ERROR, "subquery must return only one column"));
         };
-        let ty = super::special::array_of(column.ty.clone())?;
+        let is_nested = matches!(column.ty, DataType::Array(_))
+            && self.may_nest_arrays(cx.clause)
+            && matches!(self.declared_of_column(column.col), Some(DataType::User(_)));
+        let ty = if is_nested {
+            DataType::array(column.ty.clone())
+        } else {
+            super::special::array_of(column.ty.clone())?
+        };
         Ok(unplanned(UnplannedKind::Array, bound, ty, self.written("", q, cx)))
     }
 
