@@ -125,7 +125,11 @@ pub(super) fn prefer_for_literals(fits: &mut Vec<Fit>) {
 }
 
 /// For each argument the place of its parameter; `None` where they can't be these.
-fn places(desc: &RoutineDesc, given: &[(Option<String>, DataType)], is_variadic: bool) -> Option<Vec<usize>> {
+pub(super) fn places(
+    desc: &RoutineDesc,
+    given: &[(Option<String>, DataType)],
+    is_variadic: bool,
+) -> Option<Vec<usize>> {
     let inputs: Vec<&Parameter> = desc.inputs().collect();
     let takes_rest = inputs.last().is_some_and(|p| p.mode == Mode::Variadic) && !is_variadic;
     let mut taken = vec![false; inputs.len()];

@@ -5,13 +5,15 @@
 
 use std::sync::Arc;
 
-use meridian_catalog::{Memo, Mode, Parameter, RoutineDesc};
+use meridian_catalog::{Callee, Memo, Mode, Object, ObjectId, Parameter, RoutineDesc};
 use meridian_datum::plain::{element_of, multirange_of, range_in};
 use meridian_datum::{DataType, Polymorphic, Result, SqlError, SqlState, TypeCategory};
 use sqlparser::ast;
 
-use super::names_of;
+use super::expr::{Clause, Cx};
+use super::scope::Scope;
 use super::types::common_type;
+use super::{Binder, names_of};
 use crate::expr::Expr;
 
 /// The polymorphic type that a type's name means, if any.
@@ -142,6 +144,47 @@ pub(super) fn made_for(
     // What was made of the body knows the types of another call.
     made.memo = Memo::default();
     Ok(Some(Arc::new(made)))
+}
+
+impl Binder<'_> {
+    /// The function for a call that leaves out `anycompatible` parameters, whose defaults count for the common type.
+    /// `None` if the arguments alone decide, as they do in stored SQL, which has their casts.
+    pub(super) fn made_with_defaults(
+        &mut self,
+        id: ObjectId,
+        given: &[(Option<String>, DataType)],
+        is_variadic: bool,
+    ) -> Result<Option<Arc<RoutineDesc>>> {
+        let counts = |p: &Parameter| {
+            p.default.is_some() && p.ty.polymorphic().is_some_and(|kind| kind.is_compatible())
+        };
+        let has_such =
+            matches!(self.ctx.snapshot.object(id), Some(Object::Routine(desc)) if desc.inputs().any(counts));
+        if !has_such || self.resolver.reads_stored_text() {
+            return Ok(None);
+        }
+        let Some(desc) = self.resolver.routines_on_path(&Callee::Routine(id).name()).pop() else {
+            return Ok(None);
+        };
+        let Some(places) = super::overload::places(&desc, given, is_variadic) else { return Ok(None) };
+        let mut types: Vec<(usize, DataType)> =
+            places.iter().copied().zip(given.iter().map(|(_, ty)| ty.clone())).collect();
+        for (place, parameter) in desc.inputs().enumerate() {
+            if let Some(text) = &parameter.default
+                && counts(parameter)
+                && !places.contains(&place)
+            {
+                let default = self.load(text, Some(id), |b, e| {
+                    b.expr(e, &mut Cx::new(&Scope::default(), Clause::Default))
+                })?;
+                // The default of a variadic parameter is the whole array.
+                let ty = default.ty();
+                let element = ty.element().filter(|_| parameter.mode == Mode::Variadic && !is_variadic);
+                types.push((place, element.unwrap_or(ty)));
+            }
+        }
+        made_for(&desc, &types, is_variadic)
+    }
 }
 
 impl Found {

@@ -145,7 +145,10 @@ impl Binder<'_> {
         // Earlier releases also took a CALL without arguments for its OUT parameters.
         let chosen =
             chosen.or_else(|| self.resolver.chosen_routine(name, given, is_variadic).transpose()).transpose();
-        let Some(desc) = chosen.at(at)? else { return Ok(None) };
+        let Some(mut desc) = chosen.at(at)? else { return Ok(None) };
+        if !is_call && let Some(made) = self.made_with_defaults(desc.head.id, given, is_variadic)? {
+            desc = made;
+        }
         if dotted::split(name).0.is_none() && Callee::marked(name).is_none() {
             self.resolver.check_trust("function", &desc.head).at(at)?;
         }
