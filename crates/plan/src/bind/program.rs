@@ -149,7 +149,7 @@ fn compile(ctx: &PlanContext<'_>, routine: &Routine, calls: usize) -> Option<(Pr
         may_query,
     };
     let op = match desc.language {
-        Language::Sql => Op::Return(compiler.query(&desc.code(), Some(&routine.result))?),
+        Language::Sql => Op::Return(compiler.query_value(&desc.code(), Some(&routine.result), true)?),
         Language::PlPgSql => compiler.block(&parse_body(&desc.body).ok()?)?,
         Language::C => return None,
     };
@@ -199,8 +199,13 @@ struct Compiler<'a> {
 }
 
 impl Compiler<'_> {
-    /// The first value of a query that reads no table.
+    /// The value of an expression of PL/pgSQL, as a query that must not have several rows.
     fn query(&self, text: &str, to: Option<&DataType>) -> Option<Expr> {
+        self.query_value(text, to, false)
+    }
+
+    /// The value of a query that reads no table. `takes_first` allows further rows.
+    fn query_value(&self, text: &str, to: Option<&DataType>, takes_first: bool) -> Option<Expr> {
         let statements = crate::parse::parse(text).ok()?;
         let [statement] = statements.as_slice() else { return None };
         let types = self.variables.types();
@@ -213,6 +218,7 @@ impl Compiler<'_> {
             None => binder.first_value(
                 statement.query().filter(|_| self.may_query && !statement.is_deep)?,
                 &self.variables,
+                takes_first,
             )?,
         };
         if let Some(to) = to {
@@ -277,10 +283,10 @@ impl Compiler<'_> {
         Some(quote_ident(&name))
     }
 
-    fn assign(&self, target: &Target, query: &str) -> Option<Op> {
+    fn assign(&self, target: &Target, query: &str, takes_first: bool) -> Option<Op> {
         let ([name], []) = (&*target.path, &*target.subscripts) else { return None };
         let (at, variable) = self.find(name)?;
-        Some(Op::Set(at, self.query(query, Some(&variable.ty))?))
+        Some(Op::Set(at, self.query_value(query, Some(&variable.ty), takes_first)?))
     }
 
     /// Makes a block. Its declarations end with it.
@@ -355,10 +361,10 @@ impl Compiler<'_> {
         match action {
             Action::Null => Some(Op::If(Vec::new())),
             Action::Block(block) => self.block(block),
-            Action::Assign(target, value) => self.assign(target, &format!("SELECT {}", value.text)),
+            Action::Assign(target, value) => self.assign(target, &format!("SELECT {}", value.text), false),
             Action::Sql { source: Source::Text(sql), into: Some(into), .. } if into.targets.len() == 1 => {
                 // A query gives its first row, and STRICT would have to count them.
-                self.assign(&into.targets[0], &sql.text)
+                self.assign(&into.targets[0], &sql.text, true)
                     .filter(|op| !(into.is_strict && matches!(op, Op::Set(_, value) if value.has_subquery())))
             }
             Action::If(branches, otherwise) => {
@@ -427,7 +433,7 @@ impl Compiler<'_> {
                 ops.push(self.when(&format!("{array} IS NULL"), refusal)?);
                 let flat = self.helper(&format!("ARRAY(SELECT pg_catalog.unnest({array}))"), None, ops)?;
                 let end = self.when(&format!("{rounds} = pg_catalog.cardinality({flat})"), leave)?;
-                vec![end, count, self.assign(target, &format!("SELECT {flat}[{rounds}]"))?]
+                vec![end, count, self.assign(target, &format!("SELECT {flat}[{rounds}]"), false)?]
             }
             _ => return None,
         })

@@ -10,15 +10,24 @@ use crate::physical::{Aggregation, SetFunction};
 use crate::routine::Variables;
 
 impl Binder<'_> {
-    /// The only column of a query's first row.
-    pub(super) fn first_value(&mut self, query: &ast::Query, variables: &Variables) -> Option<Expr> {
+    /// The only column of a query's first row. Further rows are an error unless `takes_first` is set.
+    pub(super) fn first_value(
+        &mut self,
+        query: &ast::Query,
+        variables: &Variables,
+        takes_first: bool,
+    ) -> Option<Expr> {
         let bound =
             self.query(query, &Scope { from: variables_scope(variables), ..Scope::default() }).ok()?;
         let [column] = bound.columns.as_slice() else { return None };
         let limit = Some(Expr::Const(Datum::Int(1), DataType::Int8));
         Some(Expr::Unplanned(Box::new(Unplanned {
             kind: UnplannedKind::Scalar,
-            rel: Rel::Limit { input: Box::new(bound.rel), limit, offset: None },
+            rel: if takes_first {
+                Rel::Limit { input: Box::new(bound.rel), limit, offset: None }
+            } else {
+                bound.rel
+            },
             cols: vec![column.col],
             left: Vec::new(),
             left_cols: Vec::new(),
