@@ -1,10 +1,10 @@
 //! Users' functions and operators in stored SQL. The text refers to them, so that they can't be dropped from under it.
 
 use meridian_catalog::{Callee, CastDesc, Mode, Object, OperatorDesc, Part, RoutineDesc, quote_ident};
-use meridian_datum::{CastContext, DataType, Datum, Result};
+use meridian_datum::{CastContext, DataType, Datum, Field, Result};
 use sqlparser::ast;
 
-use super::expr::type_of_assigned;
+use super::expr::{row_items, type_of_assigned};
 use super::node::{By, Node, Piece};
 use super::{Rows, Writer};
 
@@ -105,8 +105,7 @@ impl<'q> Writer<'_, 'q> {
     /// `ROW(...)` whose items are cast to the fields of a composite type; `None` for other expressions and types.
     pub(super) fn typed_row(&mut self, e: &'q ast::Expr, ty: &DataType) -> Result<Option<Node<'q>>> {
         let is_named_row = ty.is_composite() && !ty.is_domain() && !crate::bind::row::is_record(ty);
-        let Some(items) =
-            super::expr::row_items(e).filter(|items| is_named_row && items.len() == ty.fields().len())
+        let Some(items) = row_items(e).filter(|items| is_named_row && items.len() == ty.fields().len())
         else {
             return Ok(None);
         };
@@ -137,6 +136,16 @@ impl<'q> Writer<'_, 'q> {
             && let Some(row) = self.listed_row(e)?
         {
             return Ok(Node::Cast { input: Box::new(row), to, implicit: false, by: By::Text });
+        }
+        // A written cast would cut a text that is too long for its field, which the call refuses.
+        let has_length =
+            |field: &Field| matches!(field.ty, DataType::Char(Some(_)) | DataType::Varchar(Some(_)));
+        if let Some(to) = ty.as_ref().filter(|ty| !ty.is_domain() && ty.fields().iter().any(has_length))
+            && row_items(e).is_some_and(|items| {
+                items.len() == to.fields().len() && items.iter().all(|item| row_items(item).is_none())
+            })
+        {
+            return self.beside_row(e, to);
         }
         match ty.filter(|ty| ty.polymorphic().is_none() && !self.ty(e).is_composite()) {
             // A cast to the base type would choose another overload when the text is read from a dump.

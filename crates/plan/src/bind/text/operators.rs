@@ -60,7 +60,7 @@ impl<'q> Writer<'_, 'q> {
     }
 
     /// Rows are compared as they are, but literals are read as the other row's type, or as those of its fields.
-    fn beside_row(&mut self, e: &'q ast::Expr, other: &DataType) -> Result<Node<'q>> {
+    pub(super) fn beside_row(&mut self, e: &'q ast::Expr, other: &DataType) -> Result<Node<'q>> {
         let own = self.ty(e);
         let Some(items) = row_items(e).filter(|items| items.len() == other.fields().len()) else {
             return self.coerced(e, if own == DataType::Unknown { other } else { &own });
