@@ -8,6 +8,7 @@ use sqlparser::ast::{self, BinaryOperator};
 use super::agg::Enclosing;
 use super::expr::{Cx, conjunction, negate, position};
 use super::ops::operator_symbol;
+use super::text::Choice;
 use super::{At, Binder, BoundQuery, position_of};
 use crate::expr::Expr;
 use crate::logical::{Rel, Unplanned, UnplannedKind};
@@ -161,14 +162,26 @@ impl Binder<'_> {
             (left.len() > 1 && matches!(symbol, "<" | "<=" | ">" | ">="), Vec::new());
         let mut is_equality = symbol == "=";
         for ((l, id), c) in left.into_iter().zip(&left_cols).zip(&bound.columns) {
-            if !is_ordered
-                && l.ty() != DataType::Unknown
+            // Stored SQL has typed literals, and has ordered rows by the built-in operators.
+            let is_built_in =
+                (is_ordered || l.ty() == DataType::Unknown) && self.resolver.reads_stored_text();
+            if !is_built_in
                 && let Some(found) = self.user_operator(None, symbol, &[l.ty(), c.ty.clone()]).at(at)?
             {
+                if is_ordered {
+                    let what = format!("a user's operator {symbol} between a row and a subquery");
+                    return Err(SqlError::unsupported(what).at(at));
+                }
+                let mut l = l;
+                if l.ty() == DataType::Unknown {
+                    let own = &found.operands[0];
+                    let ty = if own.polymorphic().is_some() { c.ty.clone() } else { own.clone() };
+                    self.chose(|| Choice::Operator(found.clone(), vec![DataType::Unknown, c.ty.clone()]));
+                    l = self.coerce(l, &ty, CastContext::Implicit, at)?;
+                }
                 let operands = vec![Expr::column(*id, l.ty()), Expr::column(c.col, c.ty.clone())];
                 let part = self.apply_operator(&found, operands, &[], at)?;
                 parts.push(self.coerce_bool(part, "ANY or ALL", at)?);
-                let mut l = l;
                 crate::collated::unlabel(&mut l);
                 typed_left.push(l);
                 is_equality = false;
