@@ -21,9 +21,32 @@ use crate::same::same_item;
 /// PostgreSQL's limit.
 const GROUPING_SETS_MAX: usize = 4_096;
 
-/// True of every value, and grouped by beside the value: NULL where a grouping set leaves that out.
+/// True of every value, and grouped by beside the value: NULL where a grouping set leaves that out. No written
+/// expression equals it, because none leaves an OR with one operand.
 fn marker(e: &Expr) -> Expr {
-    Expr::IsDistinct { left: Box::new(e.clone()), right: Box::new(e.clone()), negated: true }
+    Expr::Or(vec![Expr::IsDistinct { left: Box::new(e.clone()), right: Box::new(e.clone()), negated: true }])
+}
+
+/// `true` for a literal or a name, with or without casts.
+pub(super) fn is_plain(e: &ast::Expr) -> bool {
+    use ast::Expr as A;
+    match e {
+        A::Nested(inner) | A::Cast { expr: inner, .. } => is_plain(inner),
+        _ => matches!(
+            e,
+            A::Value(_) | A::TypedString(_) | A::Interval(_) | A::Identifier(_) | A::CompoundIdentifier(_)
+        ),
+    }
+}
+
+/// `true` if GROUP BY has grouping sets.
+pub(super) fn has_sets(g: &GroupByExpr) -> bool {
+    let GroupByExpr::Expressions(exprs, _) = g else { return false };
+    crate::parse::markers::grouping_keys(exprs).1.iter().any(|e| match e {
+        // `GROUP BY ()` makes one group of all rows, also of none.
+        ast::Expr::Tuple(list) => list.is_empty(),
+        _ => matches!(e, ast::Expr::GroupingSets(_) | ast::Expr::Rollup(_) | ast::Expr::Cube(_)),
+    })
 }
 
 /// Makes the `GROUPING` calls of a subquery read the markers of the enclosing query, which has these keys.
@@ -31,7 +54,7 @@ pub(super) fn replace_markers(rel: &mut Rel, keys: &[(ColId, Expr)]) {
     fn replace(e: &mut Expr, keys: &[(ColId, Expr)]) {
         // `GROUPING` tests a marker for NULL, which has no other use: the comparison is never NULL by itself.
         if let Expr::IsNull { input, .. } = e
-            && matches!(&**input, Expr::IsDistinct { left, right, negated: true } if same_item(left, right))
+            && matches!(&**input, Expr::Or(parts) if matches!(parts[..], [Expr::IsDistinct { .. }]))
             && let Some((col, _)) = keys.iter().find(|(_, key)| same_item(key, input))
         {
             **input = Expr::column(*col, DataType::Bool);
@@ -139,11 +162,7 @@ impl Binder<'_> {
         // Every element of GROUP BY is a list of sets; the clause is their product.
         let mut product: Vec<Vec<usize>> = vec![Vec::new()];
         let (is_distinct, exprs) = crate::parse::markers::grouping_keys(exprs);
-        let has_sets = exprs.iter().any(|e| match e {
-            // `GROUP BY ()` makes one group of all rows, also of none.
-            ast::Expr::Tuple(list) => list.is_empty(),
-            _ => matches!(e, ast::Expr::GroupingSets(_) | ast::Expr::Rollup(_) | ast::Expr::Cube(_)),
-        });
+        let has_sets = has_sets(g);
         for e in exprs {
             let sets = sets_of(e, &mut |set| self.group_set(set, items, own, &mut keys, scope))?;
             check_count(product.len() * sets.len())?;
@@ -184,7 +203,10 @@ impl Binder<'_> {
             let (expr, item) = self.group_key(e, items, scope)?;
             needs_equality(&expr.ty(), position(e))?;
             // A key is the first item of the select list that equals it, so that two items are two keys.
-            let item = item.or_else(|| items.iter().position(|i| same_item(&i.named.expr, &expr)));
+            // Different expressions may be folded to one constant. Such an item has been found by its syntax.
+            let is_computed = expr.as_const().is_some() && !is_plain(e);
+            let is_it = |i: &Item| !is_computed && !i.is_folded() && same_item(&i.named.expr, &expr);
+            let item = item.or_else(|| items.iter().position(is_it));
             let known = keys.iter().position(|k| match item {
                 Some(_) => k.item == item,
                 None => k.item.is_none() && same_item(&k.expr, &expr),

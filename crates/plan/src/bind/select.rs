@@ -35,13 +35,18 @@ pub(super) struct Item {
     /// The type as it is declared, where a column with the same value may have another domain.
     declared: Option<DataType>,
     /// Its syntax, if a second copy would bind to another expression: it calls a set-returning function or a window
-    /// function, or has an aggregate and a subquery.
+    /// function, or has an aggregate and a subquery. Beside grouping sets, a folded constant has it too.
     syntax: Option<ast::Expr>,
 }
 
 impl Item {
     pub(super) fn new(expr: Expr, name: String, origin: (u32, i16)) -> Self {
         Item { named: NamedExpr { expr, name }, origin, untyped: None, declared: None, syntax: None }
+    }
+
+    /// `true` for a computed constant, which is a key of grouping sets only if one repeats its syntax.
+    pub(super) fn is_folded(&self) -> bool {
+        self.syntax.is_some() && self.named.expr.as_const().is_some()
     }
 }
 
@@ -90,6 +95,8 @@ pub(super) struct Parts {
     pub(super) functions: SetFunctions,
     /// Untyped items stay untyped, for the enclosing set operation to resolve.
     keeps_untyped: bool,
+    /// GROUP BY has grouping sets, so that an item which is a key may become NULL.
+    has_sets: bool,
 }
 
 impl Binder<'_> {
@@ -139,8 +146,13 @@ impl Binder<'_> {
         let since = self.col_refs.len();
         let targets = if let Consumer::Insert(types) = consumer { types } else { &[] };
         let keeps_untyped = matches!(consumer, Consumer::SetOperation);
-        let mut parts = Parts { keeps_untyped, ..Parts::default() };
+        let has_sets = super::group::has_sets(&s.group_by);
+        let mut parts = Parts { keeps_untyped, has_sets, ..Parts::default() };
+        // An inlined call could equal a key of grouping sets that it is not. WHERE is not matched with keys.
+        let keeps_calls = self.keeps_calls;
+        self.keeps_calls |= has_sets;
         let mut items = self.select_list(&s.projection, targets, &scope, &mut parts)?;
+        self.keeps_calls = keeps_calls;
         let outer_ranges = self.draft.ranged_ctids.len();
         if let Some(w) = &s.selection {
             let condition = self.condition(w, &mut Cx::new(&scope, Clause::Where))?;
@@ -148,6 +160,7 @@ impl Binder<'_> {
             rel = rel.filter(conjuncts(condition));
         }
         let ranged = self.draft.ranged_ctids.split_off(outer_ranges);
+        self.keeps_calls |= has_sets;
         let having = match &s.having {
             Some(h) => {
                 let mut cx = Cx::new(&scope, Clause::Having);
@@ -162,6 +175,7 @@ impl Binder<'_> {
             _ => None,
         };
         let (keys, sets) = self.group_by(&s.group_by, &items, &scope, &own)?;
+        self.keeps_calls = keeps_calls;
         let grouped =
             !keys.is_empty() || sets.is_some() || having.is_some() || !parts.aggregates.calls.is_empty();
         if !locks.is_empty() {
@@ -335,7 +349,8 @@ impl Binder<'_> {
         };
         let aggregates_subquery = parts.aggregates.calls.iter().any(|(col, _)| expr.cols().contains(*col))
             && crate::walk::any_expr(e, is_subquery);
-        let syntax = (yields || has_window || aggregates_subquery).then(|| e.clone());
+        let is_folded = parts.has_sets && expr.as_const().is_some() && !super::group::is_plain(e);
+        let syntax = (yields || has_window || aggregates_subquery || is_folded).then(|| e.clone());
         Ok(Item { named: NamedExpr { expr, name }, origin, untyped, declared, syntax })
     }
 
