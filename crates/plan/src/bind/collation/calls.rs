@@ -10,6 +10,7 @@ use meridian_datum::{
     AggregateFn, DataType, Datum, ResolvedFunction, Result, SqlError, SqlState, lookup_aggregate,
     lookup_function, lookup_operator, lookup_ordered_set,
 };
+use meridian_types::Gate;
 
 use super::cases::has_cases;
 use super::shape::{Shape, has_rows};
@@ -118,6 +119,9 @@ impl Binder<'_> {
         if !(may_collate || (has_cases(name) && has_name())) {
             return Ok(self.folded(function, args));
         }
+        if let Some(extreme) = self.collated_extreme(&function, &args)? {
+            return Ok(extreme);
+        }
         let keying = match args.as_slice() {
             [array, ..] if name == "array_sort" => self.keying(&self.shape(array)?, Need::Order)?,
             [first, second, ..] => self.keying_of_call(name, [first, second])?,
@@ -155,6 +159,28 @@ impl Binder<'_> {
             _ => self.search(function, args, derived)?,
         };
         self.labelled(call, derived)
+    }
+
+    /// `text_larger` and its kin over sort keys; `None` for other calls, and if the bytes decide. Nodes of version 5
+    /// always compare the bytes.
+    fn collated_extreme(&mut self, function: &ResolvedFunction, args: &[Expr]) -> Result<Option<Expr>> {
+        let (wins, loses) = match function.def.name {
+            "text_larger" | "bpchar_larger" => (">", "<="),
+            "text_smaller" | "bpchar_smaller" => ("<", ">="),
+            _ => return Ok(None),
+        };
+        let ([first, second], true) = (args, self.ctx.snapshot.has(Gate::Sql6)) else { return Ok(None) };
+        let Some(keying) = self.keying_of_call(wins, [first, second])? else { return Ok(None) };
+        let derived = self.common_collation(args)?;
+        let keys = [self.shared(keying.of(first)), self.shared(keying.of(second))];
+        let ty = keys[0].ty();
+        let mut branches = Vec::with_capacity(2);
+        for (symbol, key) in [wins, loses].into_iter().zip(&keys) {
+            let order = lookup_operator(symbol, Some(&ty), &ty)?;
+            branches.push((self.folded(order, keys.to_vec()), key.clone()));
+        }
+        let key = Expr::Case { branches, otherwise: Box::new(Expr::null(ty.clone())), ty };
+        self.labelled(collated::text(key, function.result_type.clone()), derived).map(Some)
     }
 
     /// A call that may match parts of texts.
