@@ -67,7 +67,7 @@ pub struct DomainDesc {
     pub not_null_name: Option<String>,
     /// The default of columns that have none themselves, as SQL text.
     pub default: Option<String>,
-    /// `false` for a domain from before cluster version 6. Without a default of its own, that has its base's current one.
+    /// `false` if the base's current default stands in for a missing one, as in domains from before cluster version 6.
     pub ignores_base_default: bool,
     /// What is asked of values, in the order in which it was.
     pub checks: Vec<DomainCheck>,

@@ -142,8 +142,9 @@ impl Binder<'_> {
     ) -> Result<(Expr, Expr)> {
         use BinaryOperator::{Eq, Gt, GtEq, Lt, LtEq, NotEq};
         let is_collated = |e: &ast::Expr| {
+            let ast::Expr::Collate { expr, .. } = strip_nested(e) else { return false };
             matches!(op, Eq | NotEq | Lt | LtEq | Gt | GtEq)
-                && matches!(strip_nested(e), ast::Expr::Collate { expr, .. } if matches!(strip_nested(expr), ast::Expr::Value(_)))
+                && matches!(strip_nested(expr), ast::Expr::Value(_))
         };
         if is_collated(left) {
             let r = self.expr(right, cx)?;
@@ -286,8 +287,8 @@ impl Binder<'_> {
         }
     }
 
-    /// Compares one field of two rows, or the operand of CASE. Rows are values there, in which two NULLs are equal. That
-    /// needs fields of the same types.
+    /// Compares one field of two rows, or the operand of CASE. Rows are values there, in which two NULLs are equal.
+    /// That needs fields of the same types.
     pub(super) fn compare_fields(&mut self, symbol: &str, l: Expr, r: Expr, at: u32) -> Result<Expr> {
         fn are_alike(l: &Expr, r: &Expr) -> bool {
             match (l, r) {
