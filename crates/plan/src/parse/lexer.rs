@@ -23,21 +23,10 @@ pub(super) fn tokens(sql: &str) -> Result<Vec<TokenWithSpan>> {
         if lexer.at >= lexer.bytes.len() {
             return Ok(out);
         }
-        let mut start = lexer.position(lexer.at);
-        let is_national = matches!(lexer.peek(0), b'N' | b'n');
+        let start = lexer.position(lexer.at);
         let token = lexer.token()?;
         let end = lexer.position(lexer.at);
         let at = |column| Location { line: 1, column };
-        // `N'a '` is a `character`, whose last blanks do not count. Without such blanks the string stays untyped,
-        // because programs for earlier releases use it with any type.
-        if is_national && matches!(&token, Token::SingleQuotedString(text) if text.ends_with(' ')) {
-            let word = Word { value: "bpchar".to_owned(), quote_style: None, keyword: Keyword::NoKeyword };
-            out.push(TokenWithSpan {
-                token: Token::Word(word),
-                span: Span { start: at(start), end: at(start + 1) },
-            });
-            start += 1;
-        }
         out.push(TokenWithSpan { token, span: Span { start: at(start), end: at(end) } });
     }
 }
