@@ -93,7 +93,8 @@ impl<'a> DdlBinder<'a> {
         let declared = declared?;
         let has_routine = declared.any(&mut |e| matches!(e, Expr::Routine { .. }));
         // What earlier releases have accepted stays valid where it is stored, and in a dump, which empties the search path.
-        let is_new = self.resolver.stored.is_none() && !self.ctx.search_path.is_empty();
+        let is_dump = self.ctx.search_path.iter().all(String::is_empty);
+        let is_new = !self.resolver.reads_stored_text() && !is_dump;
         let is_fit = |bound: &Expr| is_immutable(bound) && !(is_new && is_unstable(e, bound));
         let judged = if has_routine && is_fit(&bound) { &bound } else { &declared };
         check_stored(judged, is_fit(judged), clause).at(at)?;
