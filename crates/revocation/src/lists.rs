@@ -7,6 +7,7 @@ use std::collections::BTreeSet;
 
 use meridian_tls::{has_signed, pem};
 use tokio_rustls::rustls::pki_types::CertificateDer;
+use x509_parser::x509::{AttributeTypeAndValue, X509Name};
 use x509_parser::{parse_x509_certificate, parse_x509_crl};
 
 /// Why a file of lists is of no use.
@@ -23,10 +24,24 @@ pub enum ListError {
     Authorities(pem::PemError),
 }
 
+/// The types and values of a name's attributes, without their order, string types, case and repeated blanks. Some tools
+/// encode an authority's name anew for its list, which must not leave that list without effect (RFC 5280, section 7.1).
+#[derive(Debug, PartialEq, Eq)]
+struct Name(BTreeSet<(String, String)>);
+
+impl Name {
+    fn of(name: &X509Name<'_>) -> Name {
+        let plain = |attribute: &AttributeTypeAndValue<'_>| {
+            let text = String::from_utf8_lossy(attribute.as_slice()).to_lowercase();
+            (attribute.attr_type().to_id_string(), text.split_whitespace().collect::<Vec<_>>().join(" "))
+        };
+        Name(name.iter_attributes().map(plain).collect())
+    }
+}
+
 #[derive(Debug)]
 struct List {
-    /// In DER.
-    issuer: Vec<u8>,
+    issuer: Name,
     issuer_name: String,
     /// The public key of the trusted authority that has signed the list. `None` for the list of an intermediate
     /// authority, whose key is unknown here. Such a list applies by name, which can only refuse more.
@@ -84,11 +99,11 @@ impl Lists {
         let Ok((_, certificate)) = parse_x509_certificate(der) else { return true };
         let body = &certificate.tbs_certificate;
         let is_from = |key: &Vec<u8>| has_signed(key, body.as_ref(), &certificate.signature_value.data);
-        let mut revoked_keys =
-            self.revoked_authorities.iter().filter_map(|der| key_of(der, body.issuer().as_raw()));
+        let issuer = Name::of(body.issuer());
+        let mut revoked_keys = self.revoked_authorities.iter().filter_map(|der| key_of(der, &issuer));
         revoked_keys.any(|key| is_from(&key))
             || self.lists.iter().any(|list| {
-                list.issuer == body.issuer().as_raw()
+                list.issuer == issuer
                     && list.serials.contains(significant(body.raw_serial()))
                     && list.signer.as_ref().is_none_or(is_from)
             })
@@ -98,8 +113,8 @@ impl Lists {
 impl List {
     fn parse(der: &[u8], authorities: &[CertificateDer<'_>]) -> Result<List, ListError> {
         let Ok(([], list)) = parse_x509_crl(der) else { return Err(ListError::Malformed) };
-        let (issuer, issuer_name) = (list.issuer().as_raw(), list.issuer().to_string());
-        let keys: Vec<Vec<u8>> = authorities.iter().filter_map(|der| key_of(der, issuer)).collect();
+        let (issuer, issuer_name) = (Name::of(list.issuer()), list.issuer().to_string());
+        let keys: Vec<Vec<u8>> = authorities.iter().filter_map(|der| key_of(der, &issuer)).collect();
         let is_signer =
             |key: &&Vec<u8>| has_signed(key, list.tbs_cert_list.as_ref(), &list.signature_value.data);
         let signer = keys.iter().find(is_signer).cloned();
@@ -108,7 +123,7 @@ impl List {
         }
         let serials = list.iter_revoked_certificates().map(|entry| significant(entry.raw_serial()).to_vec());
         Ok(List {
-            issuer: issuer.to_vec(),
+            issuer,
             issuer_name,
             signer,
             serials: serials.collect(),
@@ -118,10 +133,10 @@ impl List {
 }
 
 /// The public key of a certificate, if it has this subject.
-fn key_of(der: &[u8], subject: &[u8]) -> Option<Vec<u8>> {
+fn key_of(der: &[u8], subject: &Name) -> Option<Vec<u8>> {
     let (_, certificate) = parse_x509_certificate(der).ok()?;
     let body = &certificate.tbs_certificate;
-    (body.subject().as_raw() == subject).then(|| body.public_key().subject_public_key.data.to_vec())
+    (Name::of(body.subject()) == *subject).then(|| body.public_key().subject_public_key.data.to_vec())
 }
 
 /// A serial number without leading zeros.

@@ -57,6 +57,21 @@ fn each_of_two_authorities_with_one_name_has_its_own_list_or_none() {
 }
 
 #[test]
+fn a_list_counts_although_it_spells_its_authority_in_another_way() {
+    let authority = Authority::new("spelling");
+    let (trusted, stranger) = (authority.read("ca.crt"), Authority::new("stranger").read("ca.crt"));
+    let script = "openssl req -x509 -key ca.key -subj '/CN=meridian  AUTHORITY/O=Meridian' -out ca.crt";
+    let made = Command::new("bash").args(["-ec", script]).current_dir(&authority.0).output().unwrap();
+    assert!(made.status.success(), "{}", String::from_utf8_lossy(&made.stderr));
+    meridian_authority::Authority::open(&authority.0).unwrap().revoke(&[], 30).unwrap();
+    let lists = Lists::parse(&authority.read("ca.crl"), &trusted).unwrap();
+    assert_eq!(["ann", "bob"].map(|user| lists.revoke(&authority.chain(user))), [true, false]);
+    assert_eq!(lists.unknown_issuers().count(), 0);
+    let forged = Lists::parse(&authority.read("ca.crl"), &stranger);
+    assert!(matches!(forged, Err(ListError::NotAuthentic(_))), "{forged:?}");
+}
+
+#[test]
 fn a_damaged_file_is_never_taken_for_a_shorter_list() {
     let authority = Authority::new("damaged");
     let (list, trusted) = (authority.read("ca.crl"), authority.read("ca.crt"));
