@@ -39,7 +39,10 @@ impl SigningKey {
     fn parse(value: &Value) -> Option<SigningKey> {
         let key = DecodingKey::from_jwk(&serde_json::from_value::<Jwk>(value.clone()).ok()?).ok()?;
         let algorithm = value["alg"].as_str().map(str::parse::<Algorithm>).transpose().ok()?;
-        let signs = value["use"].as_str().is_none_or(|purpose| purpose == "sig");
+        let signs = value["use"].as_str().is_none_or(|purpose| purpose == "sig")
+            && value["key_ops"]
+                .as_array()
+                .is_none_or(|all| all.iter().any(|one| matches!(one.as_str(), Some("verify" | "sign"))));
         let id = value["kid"].as_str().map(str::to_owned);
         (signs && key.family() != AlgorithmFamily::Hmac).then_some(SigningKey { id, algorithm, key })
     }

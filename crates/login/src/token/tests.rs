@@ -240,6 +240,19 @@ fn a_description_must_be_the_issuers_own_and_lead_to_https() {
     }
 }
 
+#[test]
+fn a_key_for_encryption_verifies_no_token() {
+    for (field, value, usable) in [
+        ("use", json!("enc"), 0),
+        ("key_ops", json!(["encrypt", "wrapKey"]), 0),
+        ("key_ops", json!(["verify"]), 1),
+    ] {
+        let mut key = jwk(1);
+        key[field] = value;
+        assert_eq!(SigningKey::all_in(&json!({"keys": [key]})).len(), usable, "{field}");
+    }
+}
+
 #[tokio::test(start_paused = true)]
 async fn keys_last_an_hour_and_fetches_have_pauses() {
     let (cache, fetches) = (KeyCache::default(), Cell::new(0));
