@@ -422,7 +422,7 @@ impl Shared {
     ) -> Option<(Stream<S>, Result<Opening, SqlError>)> {
         let (mut stream, peer) = (stream, attempt.peer());
         let Some(security) = &self.security else {
-            let opening = match negotiate(&mut stream, input, Encryption::Declined).await {
+            let opening = match self.read_opening(&mut stream, input, Encryption::Declined).await {
                 Ok(Opening::Session(params, protocol)) => {
                     let trusted = Login::new(&self.sessions, &self.rules, &params, attempt).trust().await;
                     trusted.map(|()| Opening::Session(params, protocol))
@@ -434,7 +434,7 @@ impl Shared {
         let first = stream.read_u8().await.ok()?;
         if first != HANDSHAKE {
             input.put_u8(first);
-            match negotiate(&mut stream, input, Encryption::Demanded).await {
+            match self.read_opening(&mut stream, input, Encryption::Demanded).await {
                 Ok(Opening::Encrypt) => {}
                 Ok(Opening::Session(params, _)) if !security.allows_unencrypted() => {
                     let login = Login::new(&self.sessions, &self.rules, &params, attempt);
@@ -462,8 +462,22 @@ impl Shared {
                 return None;
             }
         };
-        let opening = negotiate(&mut stream, input, Encryption::On).await;
+        let opening = self.read_opening(&mut stream, input, Encryption::On).await;
         self.prove(Either::Right(stream), opening, &keys, attempt, input).await
+    }
+
+    /// Reads the start-up packet, and gives it the names that the catalog has.
+    async fn read_opening<S: AsyncRead + AsyncWrite + Unpin>(
+        &self,
+        stream: &mut S,
+        input: &mut BytesMut,
+        encryption: Encryption,
+    ) -> Result<Opening, SqlError> {
+        let mut opening = negotiate(stream, input, encryption).await?;
+        if let Opening::Session(params, _) = &mut opening {
+            self.sessions.cut_names(params);
+        }
+        Ok(opening)
     }
 
     /// Authenticates the client, if it wants a session.

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use async_trait::boxed;
 use futures::future::BoxFuture;
 use meridian_catalog::collation::{Locale, TEMPLATE};
-use meridian_catalog::{CatalogCache, RoleDesc};
+use meridian_catalog::{CatalogCache, RoleDesc, truncated};
 use meridian_datum::{PostgresVersion, SqlError, SqlState};
 use meridian_exec::sql_error;
 use meridian_kv_api::{Cluster, Kv};
@@ -56,6 +56,20 @@ impl SessionFactory {
     /// The services that its sessions share.
     pub fn services(&self) -> &Arc<Services> {
         &self.shared
+    }
+
+    /// Cuts a client's role and database to the length that CREATE keeps. It must precede the rules for logins, so that
+    /// they see the names that are looked up. Release 0.5 stored longer names whole, and those stay reachable.
+    pub fn cut_names(&self, params: &mut SessionParams) {
+        let (user, database) = (truncated(&params.user).len(), truncated(&params.database).len());
+        if user < params.user.len() && self.shared.known_catalog().roles().named(&params.user).is_none() {
+            params.user.truncate(user);
+        }
+        if database < params.database.len()
+            && self.shared.known_catalog().database(&params.database).is_none()
+        {
+            params.database.truncate(database);
+        }
     }
 
     /// Begins a session.

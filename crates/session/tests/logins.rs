@@ -1,6 +1,8 @@
 //! Several logins: what each may do, from when on, and what becomes of sessions whose role changes.
 
+use super::jobs::commit_change;
 use super::{World, error_text, run_block};
+use meridian_catalog::{CatalogChange, DatabaseDesc};
 use meridian_session::{Session, SessionParams};
 
 async fn open(world: &World, user: &str) -> Result<Session, String> {
@@ -271,4 +273,24 @@ async fn a_login_trigger_writes_or_refuses_the_login() {
     assert_eq!(log_in().await, Err("23505".to_owned()));
     last(&mut root, &["alter event trigger greet disable"]).await;
     assert_eq!(log_in().await, Ok(()));
+}
+
+#[tokio::test]
+async fn long_names_are_cut_unless_an_earlier_release_has_stored_them_whole() {
+    let (world, mut root) = world().await;
+    let (user, database) = ("u".repeat(70), "é".repeat(40));
+    last(&mut root, &[&format!("create user {user}"), &format!("create database \"{database}\"")]).await;
+    let asked = SessionParams { user: user.clone(), database: database.clone(), ..Default::default() };
+    let mut params = asked.clone();
+    world.factory.cut_names(&mut params);
+    assert_eq!((params.user.len(), params.database.len()), (63, 62));
+    assert!(world.factory.open(params).await.is_ok());
+
+    let catalog = world.factory.services().known_catalog();
+    let mut whole = DatabaseDesc::clone(catalog.database(&"é".repeat(31)).unwrap());
+    whole.name.clone_from(&database);
+    commit_change(&world, [CatalogChange::ReplaceDatabase(whole)]).await;
+    let mut params = asked;
+    world.another_node().await.factory.cut_names(&mut params);
+    assert_eq!((params.user.len(), params.database), (63, database));
 }
