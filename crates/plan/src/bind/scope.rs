@@ -314,11 +314,6 @@ impl Binder<'_> {
                 .at(position));
         }
         if is_whole_row(name) {
-            // Earlier releases have stored `x.*` for a row around a function's value.
-            if let Some(value) = super::row::only_value(t).filter(|_| !self.resolver.reads_stored_text()) {
-                self.note_ref(value, t, position);
-                return Ok(value.expr.clone());
-            }
             return Ok(self.row_value(t));
         }
         let mut found: Option<&ScopeColumn> = None;

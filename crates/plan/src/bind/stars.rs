@@ -7,7 +7,7 @@ use sqlparser::ast::{self, VisitMut};
 
 use super::Binder;
 use super::expr::{Clause, Cx};
-use super::scope::{Scope, find_table};
+use super::scope::Scope;
 use crate::parse::markers::{is_whole_row, whole_row};
 
 /// `true` for `t.*`, with or without its marker.
@@ -38,14 +38,6 @@ pub(super) fn for_star(e: &ast::Expr, name: ast::Ident) -> ast::Expr {
         _ => {}
     }
     named
-}
-
-/// The name of the column that `t.*` stands for, if `t` is a function that gives plain values.
-fn only_column(star: &ast::Expr, scope: &Scope<'_>) -> Option<String> {
-    let marked = for_star(star, whole_row());
-    let (table, _) = super::row::named_row(&marked)?;
-    let column = super::row::only_value(find_table(scope, None, &super::name_of(table))?)?;
-    Some(column.name.to_string())
 }
 
 /// A copy in which the `t.*` of `f(t.*)` is an expression. The binder would make a copy of its own, and its findings
@@ -80,10 +72,6 @@ impl Binder<'_> {
             for e in std::mem::take(&mut row.content) {
                 if !is_star(&e) {
                     row.content.push(e);
-                    continue;
-                }
-                if let Some(name) = only_column(&e, scope) {
-                    row.content.push(for_star(&e, ast::Ident::with_quote('"', name)));
                     continue;
                 }
                 let ty = self.expr(&for_star(&e, whole_row()), &mut Cx::new(scope, Clause::Values))?.ty();

@@ -271,8 +271,8 @@ impl Binder<'_> {
             },
         };
         item.scope.tables[0].columns.extend(row_type);
-        let is_scalar = !ordinality && (single || value.is_some() && !has_fields);
-        item.scope.tables[0].columns.extend(is_scalar.then(super::row::scalar_column));
+        let is_renamed = single && !ordinality && alias.is_some_and(|alias| !alias.columns.is_empty());
+        item.scope.tables[0].columns.extend(is_renamed.then(super::row::scalar_column));
         if let Some(value) = value {
             let name = item.scope.tables[0].alias.clone();
             if item.scope.columns.iter().all(|(c, _)| c.name != name) {

@@ -282,15 +282,7 @@ impl<'q> Writer<'_, 'q> {
 
     /// The columns that `t.*` stands for.
     pub(super) fn columns_of_star(&mut self, star: &ast::Expr) -> Result<Vec<Node<'q>>> {
-        if let Some(row) = self.row_named_by(star) {
-            return self.columns_of_row(row);
-        }
-        // The star of a function that gives plain values is its only column.
-        let column = self
-            .findings
-            .choices(star)
-            .find(|choice| if let Choice::Column(column) = choice { Some(column) } else { None });
-        Ok(vec![self.column(column.ok_or_else(|| unbound("this *"))?)?])
+        self.columns_of_row(self.row_named_by(star).ok_or_else(|| unbound("this *"))?)
     }
 
     pub(super) fn columns_of_row(
