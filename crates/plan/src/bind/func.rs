@@ -218,6 +218,12 @@ impl Binder<'_> {
         } else {
             bind_args(self, cx)?
         };
+        if call.name == "row_to_json"
+            && let (Some(written), Some((value, _))) = (call.args.first(), args.first_mut())
+            && let Some(row) = self.row_around(written, value, cx.scope)
+        {
+            *value = row;
+        }
         if let ("nullif", [value, _]) = (call.name.as_str(), call.args.as_slice()) {
             self.refuse_operator_of(self.domain_of(value), "=").at(at)?;
         }

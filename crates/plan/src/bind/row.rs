@@ -11,7 +11,7 @@ use sqlparser::ast;
 use super::Binder;
 use super::expr::disjunction;
 use super::from::FromItem;
-use super::scope::{ScopeColumn, ScopeTable};
+use super::scope::{Scope, ScopeColumn, ScopeTable, find_table};
 use super::text::{Choice, TableColumn, TableName};
 use crate::expr::Expr;
 use crate::parse::markers::is_whole_row;
@@ -188,6 +188,23 @@ impl Binder<'_> {
         // A routine's variable has no witness. It is optional only while all its fields are NULL.
         let witnesses = witness_of(table).map_or_else(|| items.clone(), |witness| vec![witness.clone()]);
         optional(&witnesses, items, ty)
+    }
+
+    /// The row around `value`, if `e` was bound to it as the name of a function's table. Programs that were written for
+    /// releases up to 0.5 pass the `x` of `f() x(y)` to `row_to_json`, which takes only rows.
+    pub(super) fn row_around(&mut self, e: &ast::Expr, value: &Expr, scope: &Scope<'_>) -> Option<Expr> {
+        let ast::Expr::Identifier(name) = e else { return None };
+        let table = find_table(scope, None, &super::name_of(name))?;
+        if only_value(table)?.expr.as_column()? != value.as_column()? {
+            return None;
+        }
+        let since = self.findings.as_ref().map(|findings| findings.begin());
+        let row = self.row_value(table);
+        if let (Some(findings), Some(since)) = (&mut self.findings, since) {
+            let choices = findings.end(since);
+            findings.note_expr(e, &row, choices);
+        }
+        Some(row)
     }
 
     /// Gives the nullable side of an outer join a witness, if one of its tables has none. The optimizer removes it
