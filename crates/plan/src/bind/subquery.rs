@@ -162,16 +162,11 @@ impl Binder<'_> {
             (left.len() > 1 && matches!(symbol, "<" | "<=" | ">" | ">="), Vec::new());
         let mut is_equality = symbol == "=";
         for ((l, id), c) in left.into_iter().zip(&left_cols).zip(&bound.columns) {
-            // Stored SQL has typed literals, and has ordered rows by the built-in operators.
-            let is_built_in =
-                (is_ordered || l.ty() == DataType::Unknown) && self.resolver.reads_stored_text();
+            // Only the built-in operators order rows. Stored SQL has cast each literal that meant a user's operator.
+            let is_built_in = is_ordered || l.ty() == DataType::Unknown && self.resolver.reads_stored_text();
             if !is_built_in
                 && let Some(found) = self.user_operator(None, symbol, &[l.ty(), c.ty.clone()]).at(at)?
             {
-                if is_ordered {
-                    let what = format!("a user's operator {symbol} between a row and a subquery");
-                    return Err(SqlError::unsupported(what).at(at));
-                }
                 let mut l = l;
                 if l.ty() == DataType::Unknown {
                     let own = &found.operands[0];
