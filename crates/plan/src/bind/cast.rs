@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use meridian_catalog::CastDesc;
 use meridian_datum::{CastContext, DataType, Datum, Result};
+use meridian_types::Gate;
 
 use super::{Binder, Resolver};
 use crate::expr::Expr;
@@ -54,7 +55,12 @@ impl Binder<'_> {
                     self.resolver.routines_named(&function.name()).first().map_or(1, |r| r.inputs().count());
                 let modifier = Expr::Const(Datum::Int(i64::from(to.type_modifier())), DataType::Int4);
                 let args = [value, modifier, Expr::bool(context == CastContext::Explicit)];
-                self.call_callee(function, args.into_iter().take(count).collect(), &[], at)?
+                let value = self.call_callee(function, args.into_iter().take(count).collect(), &[], at)?;
+                // A function that takes the modifier fits the value itself. An assignment still checks its length.
+                if count > 1 && context == CastContext::Explicit && self.ctx.snapshot.has(Gate::Sql6) {
+                    return self.built_in_cast(value, &to.without_modifier(), context, at);
+                }
+                value
             }
         };
         // Only a written cast cuts a value to the target's length.
