@@ -5,7 +5,7 @@
 use meridian_catalog::EXTENSIONS;
 use meridian_datum::{
     ArrayValue, CastContext, Code, DataType, Datum, FunctionDef, ResolvedFunction, Result, SqlError,
-    SqlState, Ty, Volatility, lookup_function,
+    SqlState, Ty, Volatility, cast, lookup_function,
 };
 use meridian_types::Gate;
 use sqlparser::ast;
@@ -36,6 +36,26 @@ static ASSIGNED_KEY: FunctionDef = FunctionDef {
             "hstore subscript in assignment must not be null",
         )),
         key => Ok(key.clone()),
+    }),
+    kernel: None,
+    extension: "",
+};
+
+/// Reads an interval, or an array of them, with a type's modifier. Its fields tell what a bare number counts, and a
+/// cast from `text` ignores them.
+static INTERVAL_INPUT: FunctionDef = FunctionDef {
+    name: "hstore_interval_input",
+    args: &[Ty::Text, Ty::Int4],
+    variadic: false,
+    result: Ty::Any,
+    strict: true,
+    volatility: Volatility::Stable,
+    eval: Code::Typed(|ctx, call, args| {
+        let Datum::Int(modifier) = &args[1] else {
+            return Err(SqlError::internal("a type's modifier is an integer"));
+        };
+        let to = call.result_type.clone().with_type_modifier(*modifier as i32);
+        cast(ctx, args[0].clone(), &DataType::Unknown, &to, CastContext::Assignment)
     }),
     kernel: None,
     extension: "",
@@ -116,13 +136,21 @@ impl Binder<'_> {
     /// A text as a type's input function reads it. Unlike a cast, that refuses a value of the wrong length.
     fn input_text(&mut self, value: Expr, to: &DataType, at: u32) -> Result<Expr> {
         let base = to.base();
-        // The fields of an interval tell what its numbers count, so it is read with them.
-        if base.type_modifier() < 0
-            || matches!(base.element().as_ref().unwrap_or(&base), DataType::Rounded(..))
-        {
+        if base.type_modifier() < 0 {
             return self.coerce(value, to, CastContext::Explicit, at);
         }
-        let whole = self.coerce(value, &base.without_modifier(), CastContext::Explicit, at)?;
+        let plain = base.without_modifier();
+        let whole = if plain == DataType::Interval || plain.element() == Some(DataType::Interval) {
+            let modifier = Expr::Const(Datum::Int(i64::from(base.type_modifier())), DataType::Int4);
+            let function = ResolvedFunction {
+                def: &INTERVAL_INPUT,
+                arg_types: vec![DataType::Text, DataType::Int4],
+                result_type: plain,
+            };
+            self.folded(function, vec![value, modifier])
+        } else {
+            self.coerce(value, &plain, CastContext::Explicit, at)?
+        };
         self.coerce(whole, to, CastContext::Assignment, at)
     }
 
