@@ -301,8 +301,9 @@ impl RowCache {
 
     /// Evicts the rows, pages and gaps in a span.
     fn forget(&self, versions: &Span) {
-        self.pages.forget(versions);
+        // Gaps come first, as in `note`: a scan that still skipped one would keep a page without the new rows.
         self.gaps.forget(versions);
+        self.pages.forget(versions);
         for stripe in &self.stripes {
             let stripe = &mut *stripe.lock();
             stripe.ticket += 1;

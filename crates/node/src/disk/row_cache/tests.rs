@@ -1,3 +1,5 @@
+use std::time::{Duration, Instant};
+
 use meridian_mvcc::{KeptRows, Marks, ScanOptions};
 use meridian_storage::MemoryEngine;
 use meridian_types::{Key, KeyValues};
@@ -159,6 +161,36 @@ fn a_page_of_loaded_rows_serves_reads_below_the_one_that_kept_it() {
     let get = |at, marks| KeptRows::new(&cache, ts(at), marks, None).unwrap().get(b"a");
     let marks = Marks { shown: [(ts(10), Some(ts(20)))].into(), ..Marks::default() };
     assert_eq!([get(20, None), get(15, Some(&marks))], [Some(Some(Bytes::from("x"))), None]);
+}
+
+/// In the other order, a scan between the two steps keeps a page that lacks the rows of an ingested file.
+#[test]
+fn the_gaps_of_a_span_are_forgotten_before_its_pages() {
+    let engine = Arc::new(MemoryEngine::default());
+    let cache = &RowCache::new(engine, 0, PageCache::new(1 << 20, 1), Gaps::new(1 << 20, 1));
+    let mut batch = WriteBatch::new();
+    meridian_mvcc::delete_version(&mut batch, b"a", ts(10));
+    cache.write(batch, Durability::Buffered).unwrap();
+    let (span, at) = (&Span::ALL, ts(50));
+    let options = ScanOptions { span, at, reverse: false, limit_rows: 9, limit_bytes: 999, marks: None };
+    meridian_mvcc::scan(cache, &options).unwrap();
+    let has_gap = || cache.gaps.first_in(None, span, at, false).is_some();
+    assert!(has_gap());
+
+    let _filling = cache.pages.begin(None, span).unwrap();
+    let key = version::encode(b"b", ts(20));
+    std::thread::scope(|scope| {
+        // The callback runs under the lock of the pages, so the other thread stops before it forgets them.
+        cache.pages.written(std::iter::once(&key[..]), |_, _| {
+            scope.spawn(move || cache.forget(span));
+            let start = Instant::now();
+            while has_gap() {
+                assert!(start.elapsed() < Duration::from_secs(30), "the gap outlasts the pages");
+                std::thread::sleep(Duration::from_millis(1));
+            }
+        });
+    });
+    assert!(!has_gap());
 }
 
 /// Whatever is written, hidden and shown, pages answer as the engine does, at any timestamp.
