@@ -9,8 +9,8 @@
 
 use std::sync::Arc;
 
-use meridian_keys::meta_span;
-use meridian_kv_api::KvError;
+use meridian_keys::{SystemKey, meta_span};
+use meridian_kv_api::{KvError, check_sizes};
 use meridian_shard::{Request, Response, ShardError};
 use meridian_types::{Gate, GroupId, Key};
 
@@ -33,6 +33,8 @@ impl Gateway {
             // Lookups start at the root shard, which must hold all of the map.
             return Err(KvError::Unavailable { detail: "the shard map itself can't be split".into() });
         }
+        // A border that the map cannot store would keep both halves from ever changing again.
+        check_sizes(SystemKey::Meta { end: Some(key.clone()) }.encode().as_bytes(), &[])?;
         let mut tries = Tries::new();
         let shard = self.mapped_shard(&key, &mut tries).await?;
         if shard.descriptor.span.start == key {
