@@ -44,6 +44,8 @@ pub struct Locking {
     pub is_child_locked: bool,
     /// The caller asks only whether the key exists, so its value may read as empty.
     pub ignores_value: bool,
+    /// In the plain read that finds the candidates of SKIP LOCKED: the lock that they will get.
+    pub candidates_lock: Option<ReadLock>,
     pub sight: Sight,
 }
 
@@ -70,6 +72,7 @@ impl Locking {
         is_deferrable: false,
         is_child_locked: false,
         ignores_value: false,
+        candidates_lock: None,
         sight: Sight::Latest,
     };
     /// Shared, waiting.
@@ -93,7 +96,9 @@ impl Locking {
     #[must_use]
     pub fn to_find(self) -> Locking {
         let newer = if self.lock >= ReadLock::NoKeyExclusive { Newer::Counts } else { Newer::Fits };
-        Locking { wait: self.wait, newer, sight: self.sight, ..Locking::PLAIN }
+        let skips = self.wait == LockWait::SkipLocked && self.lock != ReadLock::None;
+        let candidates_lock = if skips { Some(self.lock) } else { self.candidates_lock };
+        Locking { wait: self.wait, newer, candidates_lock, sight: self.sight, ..Locking::PLAIN }
     }
 
     /// The locking read for rows that a [`Locking::to_find`] read returned.
@@ -104,8 +109,17 @@ impl Locking {
 
     /// Turns a plain read into a locking one. Rows that are about to be changed are locked exclusively from the start,
     /// which avoids a lock upgrade that would conflict with other readers.
+    ///
+    /// A plain read of a SKIP LOCKED query leaves out only the candidates that their own lock would skip. Any other,
+    /// such as a subquery's, needs all rows, and so waits for them.
     #[must_use]
     pub fn locked(self) -> Locking {
+        if self.lock == ReadLock::None && self.wait == LockWait::SkipLocked {
+            return match self.candidates_lock {
+                Some(lock) => Locking { lock: lock.min(ReadLock::NoKeyExclusive), ..self },
+                None => Locking { lock: ReadLock::Shared, wait: LockWait::Wait, ..self },
+            };
+        }
         let lock = match (self.lock, self.newer) {
             (ReadLock::None, Newer::Fits) => ReadLock::Shared,
             (ReadLock::None, _) => ReadLock::NoKeyExclusive,

@@ -11,7 +11,7 @@
 use bytes::Bytes;
 use meridian_kv_api::{
     FragmentPage, KvError, KvTxn, LockWait, Locking, ReadCheck, ReadLock, Reads, RetryReason, ScanPage,
-    ScanRequest, Sight, SpansRequest, View, covered,
+    ScanRequest, SpansRequest, View, covered,
 };
 use meridian_shard::ReadSet;
 use meridian_tuning::shortcut;
@@ -32,11 +32,12 @@ pub(crate) const CHANGED: KvError = KvError::Retry { reason: RetryReason::Change
 
 impl TxnState {
     /// True if a load must read these keys under locks. No snapshot shows the hidden writes that the sight includes. At
-    /// SERIALIZABLE it locks all reads, since a validation at the commit would lose much work.
-    fn load_must_lock(&self, keys: Keys<'_>, sight: Sight) -> bool {
-        self.load.is_begun()
-            && (matches!(self.view.mode(), Reads::Proved | Reads::Locked)
-                || self.load.may_show_hidden(keys, sight))
+    /// SERIALIZABLE it locks all reads, since a validation at the commit would lose much work. The reads of a SKIP
+    /// LOCKED query are never validated.
+    fn load_must_lock(&self, keys: Keys<'_>, locking: Locking) -> bool {
+        let is_validated =
+            matches!(self.view.mode(), Reads::Proved | Reads::Locked) && locking.wait != LockWait::SkipLocked;
+        self.load.is_begun() && (is_validated || self.load.may_show_hidden(keys, locking.sight))
     }
 }
 
@@ -54,7 +55,7 @@ impl Txn {
         }
         let mut state = self.live().state.lock();
         state.check_open()?;
-        if state.load_must_lock(keys, locking.sight) {
+        if state.load_must_lock(keys, locking) {
             return Ok(None);
         }
         let latest = || Ok(self.core().now()?.latest());
@@ -71,7 +72,7 @@ impl Txn {
     /// in the span have left the buffer meanwhile.
     fn note_read(&self, at: Timestamp, locking: Locking, span: Span) -> bool {
         let mut state = self.live().state.lock();
-        !state.load_must_lock(Keys::Span(&span), locking.sight)
+        !state.load_must_lock(Keys::Span(&span), locking)
             && (locking.wait == LockWait::SkipLocked || state.view.note(at, span))
     }
 

@@ -2,10 +2,10 @@
 
 use std::sync::Arc;
 
-use meridian_kv_api::{Kv, KvError, KvTxn, NewRows, RetryReason, Swap};
+use meridian_kv_api::{Kv, KvError, KvTxn, LockWait, Locking, NewRows, RetryReason, Swap};
 use meridian_shard::{AbortReason, ShardError};
 
-use super::fake::{begin, descriptor, put, settle, span, v, warm_cluster};
+use super::fake::{begin, descriptor, k, put, settle, span, v, warm_cluster};
 
 #[track_caller]
 fn expect(trace: &str, lines: &[&str]) {
@@ -214,4 +214,39 @@ async fn a_swap_that_outgrows_the_buffer_still_compares() {
     let swapped = gateway.swap(Swap { write, seen: None, until: meridian_types::Timestamp::MAX }).await;
     assert_eq!(swapped, Err(KvError::Retry { reason: RetryReason::Changed }));
     assert_eq!(fake.value("b"), Some(v("taken")));
+}
+
+/// The plain read of a subquery in a SKIP LOCKED query.
+const BESIDE_SKIP_LOCKED: Locking = Locking { wait: LockWait::SkipLocked, ..Locking::PLAIN };
+
+#[tokio::test(start_paused = true)]
+async fn after_a_load_a_skip_locked_query_skips_only_its_candidates() {
+    let (fake, gateway) = warm_cluster().await;
+    let txn = begin(&gateway);
+    write(&*txn, &["b1", "b2", "b3"], "x").await;
+    txn.write(put("b2", "own")).await.unwrap();
+    fake.trace();
+
+    assert_eq!(txn.get(k("b2"), BESIDE_SKIP_LOCKED).await.unwrap(), Some(v("own")));
+    assert_eq!(txn.multi_get(vec![k("b2")], BESIDE_SKIP_LOCKED).await.unwrap(), [Some(v("own"))]);
+    let trace = fake.trace();
+    assert!(trace.contains("S Wait") && !trace.contains("SkipLocked"), "{trace}");
+
+    let candidates = Locking { wait: LockWait::SkipLocked, ..Locking::ROW }.to_find();
+    txn.get(k("b2"), candidates).await.unwrap();
+    assert!(fake.trace().contains("X SkipLocked"));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_load_does_not_lock_the_queue_that_it_has_not_written() {
+    let (fake, gateway) = warm_cluster().await;
+    let txn = begin(&gateway);
+    write(&*txn, &["b1", "b2", "b3"], "x").await;
+    fake.trace();
+    let candidates = Locking { wait: LockWait::SkipLocked, ..Locking::ROW }.to_find();
+    for locking in [candidates, BESIDE_SKIP_LOCKED] {
+        txn.get(k("q"), locking).await.unwrap();
+        let trace = fake.trace();
+        assert!(trace.contains("Read at") && !trace.contains("SkipLocked"), "{trace}");
+    }
 }

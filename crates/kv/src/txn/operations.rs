@@ -215,6 +215,7 @@ impl KvTxn for Txn {
         if let Some(value) = self.own_row(&key, locking)? {
             return Ok(value);
         }
+        let has_checked_buffer = locking.wait == LockWait::Wait;
         if is_deferrable && Box::pin(self.defer_parents(std::slice::from_ref(&key), is_child_locked)).await? {
             return Ok(Some(Bytes::new()));
         }
@@ -240,7 +241,7 @@ impl KvTxn for Txn {
             }
             locking = Box::pin(self.lock_plainly(locking)).await?;
         }
-        if locking.wait == LockWait::Wait {
+        if has_checked_buffer {
             return self.get_stored(key, locking).await;
         }
         let stored = self.get_stored(key.clone(), locking).await?;
@@ -280,6 +281,7 @@ impl KvTxn for Txn {
         if stored.is_empty() {
             return Ok(values);
         }
+        let has_checked_buffer = locking.wait == LockWait::Wait;
         if is_deferrable && Box::pin(self.defer_parents(&stored, is_child_locked)).await? {
             positions.into_iter().for_each(|i| values[i] = Some(Bytes::new()));
             return Ok(values);
@@ -312,9 +314,7 @@ impl KvTxn for Txn {
             if value.is_some() {
                 state.weak.note_row(key, locking);
             }
-            // A read that waits has looked into the buffer already.
-            let own =
-                if locking.wait == LockWait::Wait { None } else { state.buffer.seen(key, locking.sight) };
+            let own = if has_checked_buffer { None } else { state.buffer.seen(key, locking.sight) };
             values[i] = own.cloned().unwrap_or(value);
         }
         Ok(values)
