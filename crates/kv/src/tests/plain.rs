@@ -203,3 +203,15 @@ async fn a_cancelled_validation_keeps_the_read_set() {
         assert_eq!(txn.commit().await.err(), changes.then_some(CHANGED));
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn skip_locked_asks_for_the_exclusive_lock_of_a_row_updated_in_a_span() {
+    let (fake, gateway) = warm_cluster().await;
+    let txn = reading(&gateway, Reads::Statement);
+    let rows = ScanRequest { span: span("b", "d"), reverse: false, limit: 9, locking: Locking::UPDATE };
+    txn.scan(rows).await.unwrap();
+    txn.write(put("c", "own")).await.unwrap();
+    fake.answer("NoWait", Err(meridian_shard::ShardError::WouldBlock));
+    assert_eq!(txn.lock_free(vec![k("c")], Locking::ROW, 1).await.unwrap(), [None]);
+    assert_eq!(txn.lock_free(vec![k("c")], Locking::ROW, 1).await.unwrap(), [Some(v("own"))]);
+}

@@ -159,6 +159,8 @@ impl Txn {
         while let Some(first) = keys.get(values.len()).filter(|_| wanted > 0) {
             // A row that this transaction has written is its own, though the shard may not have it.
             if let Some(value) = own(first) {
+                let is_free = value.is_none() || self.try_strengthen(first, locking).await?;
+                let value = value.filter(|_| is_free);
                 wanted -= usize::from(value.is_some());
                 values.push(value);
                 continue;

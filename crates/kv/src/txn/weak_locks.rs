@@ -95,6 +95,20 @@ impl Txn {
         (!weak.is_empty() && !state.view.leaves_locks()).then_some(weak)
     }
 
+    /// Gives a written row of a weakly locked span the lock of a SKIP LOCKED read. Returns `false` if it is not free.
+    /// The row may be new, and a leader that skips would answer alike for a new row and a locked one.
+    pub(super) async fn try_strengthen(&self, key: &Key, locking: Locking) -> Result<bool, KvError> {
+        let is_weak = locking.lock == ReadLock::Exclusive && self.live.state.lock().weak.spans.contains(key);
+        if !is_weak {
+            return Ok(true);
+        }
+        let reader = LockingReader::new(self, Locking { wait: LockWait::NoWait, ..Locking::EXCLUSIVE });
+        match self.note(read::points(&reader, std::slice::from_ref(key)).await) {
+            Err(KvError::LockNotAvailable) => Ok(false),
+            locked => locked.map(|_| true),
+        }
+    }
+
     /// Locks written rows exclusively. Their stored versions were checked when they were first locked.
     pub(super) async fn strengthen(&self, keys: Vec<Key>) -> Result<(), KvError> {
         let reader = LockingReader::new(self, Locking::EXCLUSIVE);
