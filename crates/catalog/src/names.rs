@@ -10,6 +10,19 @@ pub fn truncated(name: &str) -> &str {
     &name[..name.floor_char_boundary(NAME_BYTES_MAX)]
 }
 
+/// The stored name that an identifier stands for. Release 0.5 stored the names of roles and databases uncut, and
+/// statements can only give their beginning. A beginning that several names share stands for none of them.
+pub(crate) fn whole_name<'n>(word: &'n str, stored: impl Iterator<Item = &'n String>) -> &'n str {
+    if word.len() + size_of::<char>() <= NAME_BYTES_MAX {
+        return word;
+    }
+    let mut fitting = stored.filter(|name| truncated(name) == word);
+    match (fitting.next(), fitting.next()) {
+        (Some(only), None) => only.as_str(),
+        _ => word,
+    }
+}
+
 /// Generates a name like `t_a_b_key`, cut to the maximum length, with a number added if it is taken.
 pub fn choose_name(table: &str, columns: &[String], label: &str, taken: &dyn Fn(&str) -> bool) -> String {
     let columns = columns.join("_");

@@ -309,6 +309,11 @@ impl CatalogSnapshot {
         self.database_names.get(name)
     }
 
+    /// The name of the database that a statement's identifier stands for. It is longer if release 0.5 has stored it uncut.
+    pub fn whole_database_name<'n>(&'n self, word: &'n str) -> &'n str {
+        crate::names::whole_name(word, self.database_names.keys())
+    }
+
     /// A database by id.
     pub fn database_by_id(&self, id: DatabaseId) -> Option<&Arc<DatabaseDesc>> {
         self.note(Topic::Entry(id.0));

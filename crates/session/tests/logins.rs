@@ -2,7 +2,7 @@
 
 use super::jobs::commit_change;
 use super::{World, error_text, run_block};
-use meridian_catalog::{CatalogChange, DatabaseDesc};
+use meridian_catalog::{Attributes, CatalogChange, DatabaseDesc, RoleDesc, RoleId};
 use meridian_session::{Session, SessionParams};
 
 async fn open(world: &World, user: &str) -> Result<Session, String> {
@@ -293,4 +293,32 @@ async fn long_names_are_cut_unless_an_earlier_release_has_stored_them_whole() {
     let mut params = asked;
     world.another_node().await.factory.cut_names(&mut params);
     assert_eq!((params.user.len(), params.database), (63, database));
+}
+
+#[tokio::test]
+async fn statements_reach_long_names_that_an_earlier_release_has_stored_whole() {
+    let (world, mut root) = world().await;
+    let (user, database, twin) = ("u".repeat(70), "d".repeat(70), "t".repeat(70));
+    last(&mut root, &["create database short"]).await;
+    let mut whole = DatabaseDesc::clone(world.factory.services().known_catalog().database("short").unwrap());
+    whole.name.clone_from(&database);
+    let roles = [user.clone(), format!("{twin}1"), format!("{twin}2")].map(|name| {
+        CatalogChange::CreateRole(Box::new(RoleDesc::new(RoleId::of_name(&name), &name, Attributes::PLAIN)))
+    });
+    commit_change(&world, roles.into_iter().chain([CatalogChange::ReplaceDatabase(whole)])).await;
+    let node = world.another_node().await;
+    let mut root = node.session().await;
+    for (sql, told) in [
+        (format!("create role {user}"), "ERROR 42710"),
+        (format!("create database {database}"), "ERROR 42P04"),
+        (format!("alter role {user} createdb"), "ALTER ROLE"),
+        (format!("alter database {database} connection limit 5"), "ALTER DATABASE"),
+        (format!("grant connect on database {database} to {user}"), "GRANT"),
+        (format!("drop database {database}"), "DROP DATABASE"),
+        (format!("drop role {user}"), "DROP ROLE"),
+        (format!("drop role {twin}2"), "ERROR 42704"),
+    ] {
+        let answer = last(&mut root, &[&sql]).await;
+        assert!(answer.contains(told), "{sql}: {answer}");
+    }
 }

@@ -301,6 +301,11 @@ impl Roles {
         self.get(*self.names.get(name)?)
     }
 
+    /// The name of the role that a statement's identifier stands for. It is longer if release 0.5 has stored it uncut.
+    pub fn whole_name<'n>(&'n self, word: &'n str) -> &'n str {
+        crate::names::whole_name(word, self.names.keys())
+    }
+
     /// A role by id.
     pub fn get(&self, id: RoleId) -> Option<&Arc<RoleDesc>> {
         count_visit();

@@ -255,6 +255,7 @@ impl<'a> Resolver<'a> {
 
     /// Looks up a database, or fails with 3D000.
     pub(crate) fn database_named(&self, name: &str, at: u32) -> Result<&Arc<DatabaseDesc>> {
+        let name = self.ctx.snapshot.whole_database_name(name);
         self.ctx.snapshot.database(name).ok_or_else(|| {
             let message = format!("database \"{name}\" does not exist");
             SqlError::new(SqlState::INVALID_CATALOG_NAME, message).with_position(at)

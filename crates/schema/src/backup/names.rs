@@ -82,10 +82,11 @@ impl Names<'_> {
                 Ok((Scope { kind: Scope::CLUSTER, names: Vec::new() }, all, Vec::new()))
             }
             Things::Databases(names) => {
-                let names: BTreeSet<&String> = names.iter().collect();
+                let names: BTreeSet<&str> =
+                    names.iter().map(|name| catalog.whole_database_name(name)).collect();
                 let found = names.iter().map(|name| catalog.database(name).ok_or_else(|| no_database(name)));
                 let found = found.map(|d| d.map(|d| d.id.0)).collect::<Result<_>>()?;
-                let names = names.into_iter().cloned().collect();
+                let names = names.into_iter().map(str::to_owned).collect();
                 Ok((Scope { kind: Scope::DATABASES, names }, found, Vec::new()))
             }
             Things::Tables(names) => {
@@ -143,7 +144,8 @@ impl Names<'_> {
                 let [wanted] = names.as_slice() else {
                     return Err(SqlError::unsupported("RESTORE of several databases by one statement"));
                 };
-                let found = then.database(wanted).ok_or_else(|| no_database(wanted))?;
+                let found =
+                    then.database(then.whole_database_name(wanted)).ok_or_else(|| no_database(wanted))?;
                 if covers.kind == Scope::TABLES {
                     let message = format!("the backup is one of {}", covers.text());
                     return Err(SqlError::new(SqlState::UNDEFINED_OBJECT, message).with_hint(
@@ -151,7 +153,7 @@ impl Names<'_> {
                     ));
                 }
                 let name = match name {
-                    None => wanted.clone(),
+                    None => found.name.clone(),
                     Some([name]) => name.clone(),
                     Some(_) => return Err(too_long()),
                 };

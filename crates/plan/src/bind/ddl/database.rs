@@ -21,6 +21,7 @@ impl DdlBinder<'_> {
         regions: &NewRegions,
         options: &[(String, String)],
     ) -> Result<Ddl> {
+        let name = self.ctx.snapshot.whole_database_name(name);
         if self.ctx.snapshot.database(name).is_some() {
             let message = format!("database \"{name}\" already exists");
             if if_not_exists {
@@ -70,6 +71,7 @@ impl DdlBinder<'_> {
 
     /// The template of this name. `template0` is no database here, and `template1` may not be one yet.
     fn template(&self, name: &str) -> Result<Option<&DatabaseDesc>> {
+        let name = self.ctx.snapshot.whole_database_name(name);
         match self.ctx.snapshot.database(name) {
             Some(found) if found.is_template() || self.resolver.authority().is(&found.owner) => {
                 Ok(Some(found))
@@ -111,7 +113,7 @@ impl DdlBinder<'_> {
                 "allow_connections" => (Hint::Closed, closed_hint(value)?),
                 _ => (Hint::Connections, value.and_then(|limit| connection_hint(limit.parse().ok()?))),
             };
-            if hint == Hint::Closed && new.is_some() && name == self.ctx.database {
+            if hint == Hint::Closed && new.is_some() && database.name == self.ctx.database {
                 return Err(SqlError::invalid_parameter("cannot disallow connections for current database"));
             }
             hints.remove(&(Part::Whole, hint));
@@ -121,7 +123,9 @@ impl DdlBinder<'_> {
     }
 
     pub(super) fn rename_database(&self, old: &str, name: &str) -> Result<Ddl> {
+        let old = self.ctx.snapshot.whole_database_name(old);
         let database = self.own_database(old)?.id;
+        let name = self.ctx.snapshot.whole_database_name(name);
         if self.ctx.snapshot.database(name).is_some() {
             let message = format!("database \"{name}\" already exists");
             return Err(SqlError::new(SqlState::DUPLICATE_DATABASE, message));
@@ -134,15 +138,16 @@ impl DdlBinder<'_> {
 
     pub(super) fn drop_database(&mut self, names: &[TableName], if_exists: bool, force: bool) -> Result<Ddl> {
         let [name] = names else { return Err(SqlError::unsupported("DROP DATABASE of several databases")) };
-        let name = name.last();
-        if self.ctx.snapshot.database(name).is_some_and(|d| d.is_template()) {
+        let snapshot = self.ctx.snapshot;
+        let name = snapshot.whole_database_name(name.last());
+        if snapshot.database(name).is_some_and(|d| d.is_template()) {
             return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, "cannot drop a template database"));
         }
         if name == self.ctx.database {
             let message = "cannot drop the currently open database";
             return Err(SqlError::new(SqlState::OBJECT_IN_USE, message));
         }
-        match self.ctx.snapshot.database(name) {
+        match snapshot.database(name) {
             Some(d) => Ok(Ddl::DropDatabase { database: d.id, force }),
             None if if_exists => {
                 self.effects.notices.push(format!("database \"{name}\" does not exist, skipping"));

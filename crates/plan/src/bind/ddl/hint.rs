@@ -68,6 +68,7 @@ impl DdlBinder<'_> {
     }
 
     pub(super) fn own_database(&self, name: &str) -> Result<&meridian_catalog::DatabaseDesc> {
+        let name = self.ctx.snapshot.whole_database_name(name);
         let Some(database) = self.ctx.snapshot.database(name) else {
             let message = format!("database \"{name}\" does not exist");
             return Err(SqlError::new(SqlState::INVALID_CATALOG_NAME, message));

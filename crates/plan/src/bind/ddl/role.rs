@@ -22,7 +22,7 @@ impl DdlBinder<'_> {
     /// The name that a statement means.
     pub(super) fn role_word<'n>(&'n self, name: &'n RoleName) -> &'n str {
         match name {
-            RoleName::Named(name, _) => name,
+            RoleName::Named(name, _) => self.ctx.snapshot.roles().whole_name(name),
             RoleName::Current => self.ctx.user,
             RoleName::Session => self.ctx.session_user,
         }
@@ -79,7 +79,8 @@ impl DdlBinder<'_> {
             return Err(SqlError::new(SqlState::RESERVED_NAME, message)
                 .with_detail("Role names starting with \"pg_\" are reserved."));
         }
-        if self.ctx.snapshot.roles().named(name).is_some() {
+        let roles = self.ctx.snapshot.roles();
+        if roles.named(roles.whole_name(name)).is_some() {
             let message = format!("role \"{name}\" already exists");
             return Err(SqlError::new(SqlState::DUPLICATE_OBJECT, message));
         }
@@ -210,6 +211,7 @@ impl DdlBinder<'_> {
         let database = match database {
             None => None,
             Some(name) => {
+                let name = self.ctx.snapshot.whole_database_name(name);
                 let undefined = || {
                     let message = format!("database \"{name}\" does not exist");
                     SqlError::new(SqlState::INVALID_CATALOG_NAME, message)
@@ -245,7 +247,8 @@ impl DdlBinder<'_> {
                 let message = "cannot use special role specifier in DROP ROLE";
                 return Err(SqlError::invalid_parameter(message));
             };
-            let Some(role) = self.ctx.snapshot.roles().named(word).cloned() else {
+            let roles = self.ctx.snapshot.roles();
+            let Some(role) = roles.named(roles.whole_name(word)).cloned() else {
                 if !if_exists {
                     return Err(undefined(word));
                 }

@@ -20,7 +20,7 @@ impl DdlBinder<'_> {
         let snapshot = self.ctx.snapshot;
         let last = s.name.parts.last().map_or("", String::as_str);
         let found = match s.kind {
-            "DATABASE" => match snapshot.database(last) {
+            "DATABASE" => match snapshot.database(snapshot.whole_database_name(last)) {
                 Some(database) => Ok(whole(database.id.into())),
                 None => {
                     let message = format!("database \"{last}\" does not exist");
