@@ -152,3 +152,15 @@ async fn an_ordered_sequence_waits_for_version_5_in_a_block_too() {
     let out = run_block(&mut session, "BEGIN; CREATE SEQUENCE s CACHE 10 ORDER; COMMIT").await;
     assert!(out.contains("ERROR 0A000"), "{out}");
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_stored_call_of_to_ascii_waits_for_version_6() {
+    use meridian_types::Gate;
+    for (gate, answer) in [(Gate::Sql5, "ERROR 0A000"), (Gate::Sql6, "CREATE VIEW")] {
+        let world = World::at(gate).await;
+        let mut session = world.session().await;
+        run_block(&mut session, "CREATE TABLE t (s text)").await;
+        let out = run_block(&mut session, "CREATE VIEW v AS SELECT to_ascii(s, 8) FROM t").await;
+        assert!(out.starts_with(answer), "{out}");
+    }
+}

@@ -9,6 +9,7 @@
 
 mod access;
 mod array;
+mod ascii;
 mod bucket;
 mod bytes;
 mod cipher;
@@ -94,6 +95,7 @@ pub(crate) use unaccent::unaccented;
 /// Every table of functions.
 const FUNCTION_TABLES: &[&[FunctionDef]] = &[
     array::FUNCTIONS,
+    ascii::FUNCTIONS,
     bucket::FUNCTIONS,
     bytes::FUNCTIONS,
     cipher::FUNCTIONS,

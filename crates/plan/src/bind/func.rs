@@ -317,6 +317,9 @@ impl Binder<'_> {
         }
         let types: Vec<DataType> = args.iter().map(Expr::ty).collect();
         self.check_newer_function(name, &types).at(at)?;
+        if name == "to_ascii" {
+            self.check_stored_call("function to_ascii", at)?;
+        }
         self.check_xmin_argument(name, &args, at)?;
         if let Some((function, arg_types)) = lookup_catalog_function(name, &types) {
             let fits = |(from, to): (&DataType, &DataType)| {
