@@ -155,6 +155,7 @@ impl TableDesc {
     /// Repeats what a schema change did to the hints. The others may have changed meanwhile, and stay.
     pub fn repeat_hints(&mut self, before: &TableDesc, after: &TableDesc) {
         self.repeat_layout(before, after);
+        self.repeat_row_security(before, after);
         // A foreign key that has replaced another one has its comment.
         for key in after.foreign_keys.iter().filter(|key| before.constraint_name(key.oid).is_none()) {
             let part = Part::Constraint(key.oid);
@@ -166,6 +167,19 @@ impl TableDesc {
             if before.get(key) != Some(value) {
                 self.notes.hints.insert(*key, value.clone());
             }
+        }
+    }
+
+    /// Repeats the switches of row-level security that the statement has changed.
+    fn repeat_row_security(&mut self, before: &TableDesc, after: &TableDesc) {
+        let (before, after) = (&before.notes.security, &after.notes.security);
+        if before.enabled != after.enabled {
+            self.notes.security.enabled = after.enabled;
+            self.notes.revocations += 1;
+        }
+        if before.forced != after.forced {
+            self.notes.security.forced = after.forced;
+            self.notes.revocations += 1;
         }
     }
 

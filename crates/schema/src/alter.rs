@@ -524,6 +524,12 @@ impl Alteration {
                 let keys = self.table.foreign_keys.iter_mut().filter(|k| k.name == *name);
                 keys.for_each(|k| k.is_unindexed = !*is_on);
             }
+            AlterAction::SetRowSecurity { enabled, forced } => {
+                let notes = &mut self.table.notes;
+                notes.security.enabled = enabled.unwrap_or(notes.security.enabled);
+                notes.security.forced = forced.unwrap_or(notes.security.forced);
+                notes.revocations += 1;
+            }
             AlterAction::SetTiming { name, timing } => {
                 let keys = self.table.foreign_keys.iter_mut().filter(|k| k.name == *name);
                 keys.for_each(|k| k.timing = *timing);

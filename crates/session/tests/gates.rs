@@ -164,3 +164,15 @@ async fn a_stored_call_of_to_ascii_waits_for_version_6() {
         assert!(out.starts_with(answer), "{out}");
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn row_security_beside_other_actions_waits_for_version_6() {
+    use meridian_types::Gate;
+    for (gate, answer) in [(Gate::Sql5, "ERROR 0A000"), (Gate::Sql6, "ALTER TABLE")] {
+        let world = World::at(gate).await;
+        let mut session = world.session().await;
+        run_block(&mut session, "CREATE TABLE t (a int)").await;
+        let out = run_block(&mut session, "ALTER TABLE t ADD b int, ENABLE ROW LEVEL SECURITY").await;
+        assert!(out.starts_with(answer), "{out}");
+    }
+}

@@ -92,6 +92,13 @@ pub enum AlterAction {
         /// `false` drops the index.
         is_on: bool,
     },
+    /// `ENABLE ROW LEVEL SECURITY` and the like. A switch that is `None` stays as it is.
+    SetRowSecurity {
+        /// Whether policies apply.
+        enabled: Option<bool>,
+        /// Whether they apply to the owner too.
+        forced: Option<bool>,
+    },
     /// A foreign key goes: by `DROP CONSTRAINT`, or with a column or a unique constraint that it needs.
     DropForeignKey {
         /// Its table, which may be another one.

@@ -153,6 +153,7 @@ impl Locked<'_> {
             | AlterAction::DropCheck { .. }
             | AlterAction::SetTiming { .. }
             | AlterAction::SetKeyIndex { .. }
+            | AlterAction::SetRowSecurity { .. }
             | AlterAction::DropUnique { .. }
             | AlterAction::RenameTable { .. }
             | AlterAction::RenameColumn { .. }

@@ -289,6 +289,16 @@ impl DdlBinder<'_> {
             TableAction::OfType(ty) => {
                 self.set_table_type(table, ty.as_ref(), d).map(|action| out.push(action))
             }
+            TableAction::RowSecurity { enabled, forced } => {
+                // An older node that took over the statement's job would lose the switch.
+                if !self.ctx.snapshot.has(meridian_types::Gate::Sql6) {
+                    let what = "ROW LEVEL SECURITY together with other actions during an upgrade";
+                    return Err(SqlError::unsupported(what)
+                        .with_hint("Upgrade all nodes, then run SET CLUSTER SETTING version = 6."));
+                }
+                out.push(AlterAction::SetRowSecurity { enabled: *enabled, forced: *forced });
+                Ok(())
+            }
             TableAction::Hint(part, hint, value) => {
                 super::hint::check_hint(table, d, part, *hint, value.as_deref())?;
                 out.push(AlterAction::SetHint(part.clone(), *hint, value.clone()));

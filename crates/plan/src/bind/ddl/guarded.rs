@@ -32,6 +32,7 @@ pub(super) fn action_guards(action: &TableAction) -> bool {
         | TableAction::Inherit(_)
         | TableAction::NoInherit(_)
         | TableAction::OfType(_)
+        | TableAction::RowSecurity { .. }
         | TableAction::Unsupported { .. } => true,
     }
 }

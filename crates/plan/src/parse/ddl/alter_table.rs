@@ -28,14 +28,10 @@ const UNSUPPORTED: &[&str] = &[
 
 /// Actions that must stand alone. PostgreSQL allows its own in a list.
 const ONLY_ALONE: &[&str] = &[
-    "DISABLE ROW LEVEL SECURITY",
     "DISABLE TRIGGER",
     "ENABLE ALWAYS TRIGGER",
     "ENABLE REPLICA TRIGGER",
-    "ENABLE ROW LEVEL SECURITY",
     "ENABLE TRIGGER",
-    "FORCE ROW LEVEL SECURITY",
-    "NO FORCE ROW LEVEL SECURITY",
     "OWNER TO",
     "SET INTERLEAVE IN",
     "SET NO INTERLEAVE",
@@ -139,7 +135,7 @@ fn unsupported_action(c: &mut Cursor<'_>) -> Option<String> {
     missing.or_else(|| c.one_of(ONLY_ALONE).map(|action| format!("{action} together with other actions")))
 }
 
-/// Reads an action on the table's parents, type, hints or parameters, if one follows.
+/// Reads an action on the table's parents, type, row-level security, hints or parameters, if one follows.
 fn property(c: &mut Cursor<'_>) -> Result<Option<TableAction>> {
     let start = c.at;
     if let Some((part, hint, value)) = hints::action(c)? {
@@ -154,6 +150,14 @@ fn property(c: &mut Cursor<'_>) -> Result<Option<TableAction>> {
         TableAction::OfType(Some(qualified_name(c)?))
     } else if c.phrase("NOT OF") {
         TableAction::OfType(None)
+    } else if c.phrase("ENABLE ROW LEVEL SECURITY") {
+        TableAction::RowSecurity { enabled: Some(true), forced: None }
+    } else if c.phrase("DISABLE ROW LEVEL SECURITY") {
+        TableAction::RowSecurity { enabled: Some(false), forced: None }
+    } else if c.phrase("FORCE ROW LEVEL SECURITY") {
+        TableAction::RowSecurity { enabled: None, forced: Some(true) }
+    } else if c.phrase("NO FORCE ROW LEVEL SECURITY") {
+        TableAction::RowSecurity { enabled: None, forced: Some(false) }
     } else if let Some(changes) = storage::parameter_changes(c)? {
         TableAction::Parameters(None, changes)
     } else if let Some(changes) = spanner::ttl_change(c)? {

@@ -343,6 +343,11 @@ pub(crate) enum TableAction {
     NoInherit(TableName),
     /// `OF type` or `NOT OF`
     OfType(Option<TableName>),
+    /// `ENABLE ROW LEVEL SECURITY` and the like, beside other actions. A switch that is `None` stays as it is.
+    RowSecurity {
+        enabled: Option<bool>,
+        forced: Option<bool>,
+    },
     Hint(NamedPart, Hint, Option<String>),
     /// `SET (...)` or `RESET (...)`, of a column if one is named.
     Parameters(Option<Ident>, Vec<(String, Option<String>)>),

@@ -337,7 +337,7 @@ impl DdlBinder<'_> {
                 TableAction::AlterConstraint { name, .. } | TableAction::SetKeyIndex { name, .. } => {
                     own_key(root, partition, name).map(|own| *name = own).is_some()
                 }
-                TableAction::NotNull { .. } => false,
+                TableAction::NotNull { .. } | TableAction::RowSecurity { .. } => false,
                 TableAction::RenameTable { .. } | TableAction::Parameters(..) | TableAction::OfType(_) => {
                     false
                 }
