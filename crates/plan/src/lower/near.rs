@@ -59,7 +59,7 @@ impl Near {
         let may_serve = index.state == IndexState::Public
             && index.near.as_ref().is_some_and(|near| near.lists.distance() == self.distance)
             && !self.query.cols().intersects(&ColSet::from_cols(get.cols.iter().copied()));
-        if !may_serve {
+        if !may_serve || partial::is_broken(snapshot, &get.table, index) {
             return Ok(false);
         }
         let column = get.table.ordinal(index.columns[0].column);

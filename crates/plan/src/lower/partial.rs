@@ -28,8 +28,18 @@ impl<'a> Row<'a> {
     }
 }
 
-/// The conjuncts of an index's condition; none for an index of all rows.
+/// `true` if a text of the index no longer binds, as when an earlier release has stored a label that was renamed
+/// since. Reads pass over such an index. Writes fail until it is dropped.
+pub(super) fn is_broken(snapshot: &CatalogSnapshot, table: &TableDesc, index: &IndexDesc) -> bool {
+    crate::index_reads(snapshot, table, index)
+        .is_err_and(|error| matches!(error.state.class(), "0A" | "22" | "3F" | "42"))
+}
+
+/// The conjuncts of an index's condition; none for an index of all rows. A broken index counts as having no rows.
 pub(crate) fn predicate(snapshot: &CatalogSnapshot, row: Row<'_>, index: &IndexDesc) -> Result<Vec<Expr>> {
+    if is_broken(snapshot, row.table, index) {
+        return Ok(vec![Expr::bool(false)]);
+    }
     let Some(mut condition) = crate::bind::index_predicate(snapshot, row.table, index)? else {
         return Ok(Vec::new());
     };
@@ -47,24 +57,35 @@ pub(crate) fn expressions(snapshot: &CatalogSnapshot, row: Row<'_>, index: &Inde
     Ok(found)
 }
 
-/// The expressions of all indexes of a table with their identities, in order.
+/// The expressions of all indexes of a table with their identities, in order. Broken indexes are left out.
 pub(crate) fn virtuals(snapshot: &CatalogSnapshot, get: &Get) -> Result<Vec<(ColId, Expr)>> {
     let mut out = Vec::new();
-    for index in &get.table.indexes {
-        out.extend(expressions(snapshot, Row::of(get), index)?);
+    let mut cols = get.virtuals.iter().copied();
+    for index in get.table.indexes.iter().filter(|index| !index.expressions.is_empty()) {
+        let own: Vec<ColId> = cols.by_ref().take(index.expressions.len()).collect();
+        if !is_broken(snapshot, &get.table, index) {
+            out.extend(own.into_iter().zip(expressions(snapshot, Row::of(get), index)?));
+        }
     }
-    Ok(get.virtuals.iter().copied().zip(out).collect())
+    Ok(out)
 }
 
 impl super::Lowerer<'_> {
     /// `true` if the index's expressions and condition have the values that this session would compute.
     pub(super) fn agrees_with(&self, get: &Get, index: &IndexDesc) -> Result<bool> {
-        Ok(self.est.guide.agrees_with(index, crate::index_reads(self.snapshot, &get.table, index)?))
+        match crate::index_reads(self.snapshot, &get.table, index) {
+            Ok(reads) => Ok(self.est.guide.agrees_with(index, reads)),
+            Err(_) if is_broken(self.snapshot, &get.table, index) => Ok(false),
+            Err(error) => Err(error),
+        }
     }
 
-    /// `true` for a partial index that may lack rows which meet its condition in this session.
+    /// `true` for a broken index, and for a partial one that may lack rows which meet its condition in this session.
     pub(super) fn may_lack_rows(&self, get: &Get, index: &IndexDesc) -> Result<bool> {
-        Ok(index.predicate.is_some() && !self.agrees_with(get, index)?)
+        match index.predicate {
+            Some(_) => Ok(!self.agrees_with(get, index)?),
+            None => Ok(is_broken(self.snapshot, &get.table, index)),
+        }
     }
 
     /// The [`virtuals`] whose stored values this session may use.
