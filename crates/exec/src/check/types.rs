@@ -30,11 +30,15 @@ impl Check<'_> {
         });
         let column = &table.columns[ordinal].name;
         let message = format!("column \"{column}\" of table \"{}\" has a value of another type", table.name);
+        // A write encodes the key from the converted value, so it misses a row that is stored under another key.
+        let remedy = if ordinals.contains(&ordinal) {
+            "UPDATE and DELETE cannot reach this row. Copy all rows aside, TRUNCATE the table, and insert them again."
+        } else {
+            "An UPDATE that assigns the column to itself converts the value. Then REINDEX the table."
+        };
         Ok(SqlError::new(SqlState::DATA_CORRUPTED, message)
             .with_detail(format!("It is in the row with {}.", shown.collect::<Vec<_>>().join(", ")))
-            .with_hint(
-                "An UPDATE that assigns the column to itself converts the value. Then REINDEX the table.",
-            )
+            .with_hint(remedy)
             .with_table(catalog.schema_name(table), table.name.clone())
             .with_column(column.clone()))
     }
