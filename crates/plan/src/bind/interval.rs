@@ -1,7 +1,8 @@
 //! Intervals that name their fields, as types and as literals.
 
 use meridian_datum::{
-    CastContext, DataType, IntervalField as Field, IntervalFields, Result, SqlError, SqlState, TimeType,
+    CastContext, DataType, Datum, IntervalField as Field, IntervalFields, Result, SqlError, SqlState,
+    TimeType,
 };
 use sqlparser::ast::{self, DateTimeField};
 
@@ -65,7 +66,17 @@ impl Binder<'_> {
                 between(field(first).at(at)?, field(last).at(at)?, precision).at(at)?
             }
         };
-        let value = self.coerce(value, &ty, CastContext::Explicit, at)?;
+        // Stored text has the literal with its digits cut, so only that value can be read back.
+        let is_literal = matches!(value, Expr::Const(_, DataType::Unknown));
+        let findings = self.findings.take_if(|_| is_literal);
+        let coerced = self.coerce(value, &ty, CastContext::Explicit, at);
+        if let Some(mut findings) = findings {
+            if let Ok(Expr::Const(cut @ Datum::Interval(_), _)) = &coerced {
+                findings.note_literal(cut, &DataType::Interval);
+            }
+            self.findings = Some(findings);
+        }
+        let value = coerced?;
         self.declare_result(&ty);
         Ok(value)
     }
