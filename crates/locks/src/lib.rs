@@ -38,7 +38,8 @@
 //! [`Discipline::Patient`] is `WoundWait` without the wound. Its waits for younger holders can close a cycle, which the
 //! requester finds through [`LockTable::waits_for`].
 //!
-//! A holder that strengthens a point lock passes the patient waiters that wait for it.
+//! A holder that asks for more on a key, by a stronger mode or by a span, passes the patient waiters for that key. They
+//! may wait for it, so queuing behind them would be a deadlock.
 //!
 //! A younger holder is wounded only when nothing else stands in the way, since a wound that does not let the requester
 //! proceed is wasted work.

@@ -84,7 +84,13 @@ impl LockTable {
                 self.hold(txn, &need);
                 return Tried::Held;
             }
-            let may_take = if free { self.preparing.is_empty() } else { self.overtakes(&txn, key, mode) };
+            // A new lock may change the verdict on other requests, which only `acquire` examines again.
+            let may_take = if free {
+                self.preparing.is_empty()
+                    && self.waiters.range((txn, Ticket(0))..=(txn, Ticket(u64::MAX))).next().is_none()
+            } else {
+                self.deletes_own_row(&txn, key, &need)
+            };
             if may_take {
                 self.hold(txn, &need);
                 return Tried::Taken;
@@ -325,6 +331,16 @@ impl LockTable {
             all.push(LockView { span, txn: *txn, mode: need.mode, granted: false });
         }
         all
+    }
+
+    /// The locks on a key, including those of spans.
+    fn holders_at<'a>(&'a self, key: &'a Key) -> impl Iterator<Item = &'a (TxnId, Mode)> {
+        self.points.get(key).into_iter().chain(self.segments.at(key)).flatten()
+    }
+
+    /// True if `txn` has a lock of any mode on `key`.
+    fn has_key(&self, txn: &TxnId, key: &Key) -> bool {
+        self.holders_at(key).any(|(holder, _)| holder == txn)
     }
 
     /// The holders of the points and segments that meet a span.

@@ -46,6 +46,7 @@ struct World {
     waiting: BTreeSet<(TxnId, Ticket)>,
     pinned: BTreeSet<TxnId>,
     preparing: BTreeSet<Ticket>,
+    has_patient: bool,
 }
 
 impl World {
@@ -104,6 +105,7 @@ fn step(world: &mut World, rng: &mut SeededRng, ticket: &mut u64) {
     let discipline = match rng.below(6) {
         0 => Discipline::NoWait,
         1 => Discipline::Prepare,
+        2..=4 if world.has_patient => Discipline::Patient,
         _ => Discipline::WoundWait,
     };
     if discipline == Discipline::Prepare {
@@ -122,13 +124,14 @@ fn step(world: &mut World, rng: &mut SeededRng, ticket: &mut u64) {
 
 #[test]
 fn random_requests_keep_the_invariants_and_nobody_waits_forever() {
-    for seed in 0..400 {
+    for seed in 0..800 {
         let mut rng = SeededRng::new(seed);
         let mut world = World {
             table: LockTable::new(),
             waiting: BTreeSet::new(),
             pinned: BTreeSet::new(),
             preparing: BTreeSet::new(),
+            has_patient: seed >= 400,
         };
         let mut ticket = 0;
         for _ in 0..120 {

@@ -5,7 +5,7 @@ use std::ops::Bound;
 use meridian_types::{Key, TxnId};
 use smallvec::SmallVec;
 
-use super::{LockTable, Waiter, WaiterKey};
+use super::{LockTable, WaiterKey};
 use crate::request::{Discipline, Mode, Need, Target, Ticket, overlaps};
 use crate::segments::Holders;
 
@@ -57,7 +57,8 @@ impl LockTable {
                 self.locks_in(span).for_each(|holders| self.judge(holders, need.mode, &mut verdict));
             }
         }
-        if !verdict.deadlock {
+        let is_settled = verdict.deadlock || (verdict.wait && discipline != Discipline::Prepare);
+        if !is_settled {
             self.judge_waiters(txn, need, &mut verdict);
         }
         verdict.into_obstacle()
@@ -69,23 +70,29 @@ impl LockTable {
         need.mode >= Mode::NoKeyCertify && self.holds(txn, &need.target, Mode::NoKeyExclusive)
     }
 
-    /// True if a holder of `key` may strengthen its lock ahead of older waiters. They wait for it, so queuing behind them
-    /// would be a deadlock.
-    pub(super) fn overtakes(&self, txn: &TxnId, key: &Key, mode: Mode) -> bool {
-        let holders = || self.points.get(key).into_iter().chain(self.segments.at(key)).flatten();
-        let own = || holders().filter(|(holder, _)| holder == txn).map(|(_, held)| *held);
-        if own().next().is_none() || holders().any(|(holder, held)| holder != txn && held.conflicts(mode)) {
-            return false;
+    /// True if a transaction that may update `key` can lock it for a deletion ahead of all older waiters. No other
+    /// holder is in its way.
+    pub(super) fn deletes_own_row(&self, txn: &TxnId, key: &Key, need: &Need) -> bool {
+        need.mode == Mode::Exclusive
+            && self.holds(txn, &need.target, Mode::NoKeyExclusive)
+            && !self.holders_at(key).any(|(holder, held)| holder != txn && held.conflicts(need.mode))
+            && !self.is_wanted_by_prepare(need)
+    }
+
+    /// True if a request of `txn` for `wanted` passes an overlapping patient waiter, which needs `ahead`.
+    ///
+    /// A waiter for a key may wait for any of its holders, directly or through the queue. A waiter for a span is passed
+    /// only by those that it waits for, or newcomers could starve it by taking a weak lock first.
+    pub(super) fn passes(&self, txn: &TxnId, wanted: &Target, ahead: &Need) -> bool {
+        let blocks = |(holder, held): &(TxnId, Mode)| holder == txn && held.conflicts(ahead.mode);
+        match (wanted, &ahead.target) {
+            (_, Target::Point(key)) => self.has_key(txn, key),
+            (Target::Point(key), Target::Span(_)) => self.holders_at(key).any(blocks),
+            (Target::Span(wanted), Target::Span(other)) => {
+                let both = wanted.intersect(other);
+                !both.is_empty() && self.locks_in(&both).flatten().any(blocks)
+            }
         }
-        let need = Need { target: Target::Point(key.clone()), mode };
-        let deletes = mode == Mode::Exclusive && own().any(|held| held.includes(Mode::NoKeyExclusive));
-        // Under the other disciplines an older waiter wounds this holder, and needs no such rule.
-        let waits_for_it = |waiter: &Waiter| {
-            waiter.discipline == Discipline::Patient && own().any(|held| held.conflicts(waiter.need().mode))
-        };
-        let older = self.waiters.range(..(*txn, Ticket(0))).map(|(_, waiter)| waiter);
-        (deletes || older.filter(|waiter| waiter.need().conflicts(&need)).all(waits_for_it))
-            && !self.is_wanted_by_prepare(&need)
     }
 
     /// True if granting the need would make a [`Discipline::Prepare`] wait for an unpinned holder.
@@ -123,7 +130,12 @@ impl LockTable {
             let waiter = &self.waiters[key];
             let mode = waiter.need().mode;
             let is_rival = if certifies { mode == Mode::Proof } else { mode.conflicts(need.mode) };
-            if is_rival && overlaps(&waiter.need().target, &need.target) {
+            let passes = || {
+                waiter.discipline == Discipline::Patient
+                    && !certifies
+                    && self.passes(txn, &need.target, waiter.need())
+            };
+            if is_rival && overlaps(&waiter.need().target, &need.target) && !passes() {
                 let may_queue =
                     verdict.discipline != Discipline::Prepare || waiter.discipline == Discipline::Prepare;
                 if may_queue {

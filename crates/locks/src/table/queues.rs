@@ -1,6 +1,7 @@
 //! Waiting requests: their queues, and their retries after a release.
 
 use std::collections::BTreeSet;
+use std::ops::Bound;
 
 use meridian_types::{Key, TxnId};
 
@@ -109,7 +110,26 @@ impl LockTable {
                 Acquired::Waiting => {}
                 Acquired::WouldBlock => unreachable!("a waiter may wait"),
             }
+            work.extend(self.next_upgrade(key, &need));
         }
+    }
+
+    /// The next waiter behind `retried` in its key's queue that has a lock on that key. It passes patient waiters, so it
+    /// may be grantable while the front is not.
+    fn next_upgrade(&self, retried: WaiterKey, need: &Need) -> Option<WaiterKey> {
+        let key = need.queue()?;
+        let queue = self.waiting_points.get(key)?;
+        // The usual case on a hot row: the rest of the queue can neither share this lock nor wound its holder.
+        if self
+            .holders_at(key)
+            .any(|(holder, held)| *holder <= retried.0 && held.includes(Mode::NoKeyExclusive))
+        {
+            return None;
+        }
+        queue
+            .range((Bound::Excluded(retried), Bound::Unbounded))
+            .find(|(txn, _)| self.has_key(txn, key))
+            .copied()
     }
 
     /// Removes a waiter; those behind it are retried.
@@ -136,7 +156,8 @@ impl LockTable {
     }
 
     /// Adds to `work` the waiters that a release of `target` may unblock. In a key's queue only the front qualifies: a
-    /// conflicting older waiter blocks the rest, whether it keeps waiting or gets the lock.
+    /// conflicting older waiter blocks the rest, whether it keeps waiting or gets the lock. The key's holders are
+    /// retried after the front, by [`LockTable::next_upgrade`].
     pub(super) fn candidates(&self, target: &Target, work: &mut BTreeSet<WaiterKey>) {
         let front = |queue: &BTreeSet<WaiterKey>, work: &mut BTreeSet<WaiterKey>| {
             let first = queue.first().map(|key| key.0);

@@ -3,7 +3,7 @@
 use meridian_types::TxnId;
 
 use super::LockTable;
-use crate::request::{Mode, Target, Ticket, overlaps};
+use crate::request::{Discipline, Mode, Target, Ticket, overlaps};
 use crate::segments::Holders;
 
 impl LockTable {
@@ -18,21 +18,35 @@ impl LockTable {
             edges.extend(blockers.map(|(holder, _)| (txn, *holder)));
 
             let certifies = self.certifies(&txn, need);
+            let is_upgrade = self.is_holder(&txn, &need.target);
             for (&(older, _), ahead) in self.waiters.range(..(txn, Ticket(0))).rev() {
+                let may_pass = is_upgrade && !certifies && ahead.discipline == Discipline::Patient;
                 let ahead = ahead.need();
                 let is_rival =
                     if certifies { ahead.mode == Mode::Proof } else { ahead.mode.conflicts(need.mode) };
-                if is_rival && overlaps(&ahead.target, &need.target) {
-                    edges.push((txn, older));
-                    if ahead == need {
-                        break;
-                    }
+                if !is_rival || !overlaps(&ahead.target, &need.target) {
+                    continue;
+                }
+                // A hot row may have many holders, which are not searched again for each of its waiters.
+                let is_same_key =
+                    matches!((&need.target, &ahead.target), (Target::Point(_), Target::Point(_)));
+                if may_pass && (is_same_key || self.passes(&txn, &need.target, ahead)) {
+                    continue;
+                }
+                edges.push((txn, older));
+                // An equal request waits for the same older ones, unless it passes them.
+                if ahead == need && !self.is_holder(&older, &need.target) {
+                    break;
                 }
             }
         }
         edges.sort();
         edges.dedup();
         edges
+    }
+
+    fn is_holder(&self, txn: &TxnId, target: &Target) -> bool {
+        self.holders_of(target).into_iter().flatten().any(|(holder, _)| holder == txn)
     }
 
     fn holders_of<'a>(&'a self, target: &'a Target) -> Vec<&'a Holders> {
