@@ -295,7 +295,10 @@ impl Replica {
     pub(crate) fn meet_hold(&mut self, owner: TxnId, id: RequestId, work: Work, cx: &mut Step<'_>) {
         let is_full = self.leader_mut().behind_loads.len() >= self.config.waiters_max;
         match work {
-            Work::Read { wait: WaitPolicy::NoWait, .. } => cx.reply(id, Err(ShardError::WouldBlock)),
+            // A file claims a whole span. Its gateway then sends chunks, which wait only for their own keys.
+            Work::Read { wait: WaitPolicy::NoWait, .. } | Work::File { .. } => {
+                cx.reply(id, Err(ShardError::WouldBlock));
+            }
             // It may be prepared at another shard, where snapshots would wait as long as it does.
             Work::Prepare { txn, .. } | Work::Decide { txn, .. } => {
                 self.drop_txn(txn.id, cx);

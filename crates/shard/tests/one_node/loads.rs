@@ -243,6 +243,21 @@ fn open_mark(shard: &mut Shard, txn: TxnRef, keys: [&str; 2]) -> Result<(TxnRef,
     }
 }
 
+#[test]
+fn a_hold_refuses_files_around_its_key_and_lets_chunks_pass() {
+    let mut shard = Shard::new();
+    let opened = open_mark(&mut shard, blind(20), ["a", "z"]).unwrap();
+    let (holder, _) = shard.reads(10, "m");
+    shard.call(Request::Hold { txn: holder, keys: Span::ALL }).unwrap();
+    assert_eq!(shard.call(Request::EndReads { txn: holder }), Ok(Response::Done));
+
+    assert_eq!(open_mark(&mut shard, blind(30), ["a", "z"]), Err(ShardError::WouldBlock));
+    assert_eq!(shard.call(hide_file(opened, 1, ["a", "z"])), Err(ShardError::WouldBlock));
+    let writes = vec![put("a", "1"), put("z", "1")];
+    let chunk = Request::Hide { txn: opened.0, chunk: 2, layer: 0, writes, into_void: true };
+    assert!(matches!(shard.call(chunk), Ok(Response::Staged { .. })));
+}
+
 /// A file of two rows.
 fn hide_file((txn, mark): (TxnRef, Timestamp), chunk: u32, keys: [&str; 2]) -> Request {
     let mut left = keys.iter();
