@@ -14,6 +14,8 @@ use crate::replicas::cell::{Cell, Phase};
 
 /// A size is looked up again after this time, if anything was written since.
 const STALE_AFTER: Duration = Duration::from_secs(1);
+/// Flushes and compactions change the files of a shard that is not written, so its size is looked up after this time.
+const STALE_AT_REST_AFTER: Duration = Duration::from_secs(300);
 
 /// Halvings of the space of keys: one for each bit by which keys differ at the most.
 const HALVINGS: usize = 512;
@@ -32,16 +34,20 @@ pub(crate) struct Size {
     at: Timestamp,
 }
 
+impl Size {
+    fn is_fresh(self, applied: Slot, now: Timestamp) -> bool {
+        now.since(self.at) < if self.applied == applied { STALE_AT_REST_AFTER } else { STALE_AFTER }
+    }
+}
+
 impl Upkeep {
-    /// What a replica takes on the disk, roughly. Costs nothing while the shard is at rest.
+    /// What a replica takes on the disk, roughly.
     pub(crate) fn bytes_of(&self, cell: &Cell) -> u64 {
         let now = self.clock.mono();
         let (span, applied) = {
             let core = cell.core.lock();
             match core.size {
-                Some(size) if size.applied == core.applied || now.since(size.at) < STALE_AFTER => {
-                    return size.bytes;
-                }
+                Some(size) if size.is_fresh(core.applied, now) => return size.bytes,
                 // The estimate reads files, and a disk that hangs must not hold up the status that reports it.
                 size if self.disk.health().hangs() || is_on_loop() => {
                     return size.map_or(0, |size| size.bytes);
@@ -192,6 +198,15 @@ mod tests {
             key.push_int(child, Direction::Ascending);
         }
         key.finish()
+    }
+
+    #[test]
+    fn the_size_of_a_shard_at_rest_expires_too() {
+        let at = |seconds: u64| Timestamp::from_nanos(seconds * 1_000_000_000);
+        let size = Size { bytes: 0, applied: Slot::new(7), at: at(10) };
+        let fresh = |slot| [10, 11, 309, 310].map(|now| size.is_fresh(Slot::new(slot), at(now)));
+        assert_eq!(fresh(7), [true, true, true, false]);
+        assert_eq!(fresh(8), [true, false, false, false]);
     }
 
     #[test]
