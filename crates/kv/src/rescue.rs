@@ -180,8 +180,7 @@ impl ClusterAdmin {
                 }
                 return refuse(lines.join("\n"));
             }
-            // The keepers of the cluster's time may be among the lost nodes.
-            let words = plan.words(self.gateway.core.now().map_or(Timestamp::ZERO, |now| now.latest()));
+            let words = plan.words(self.latest_if_sure());
             if is_confirmed {
                 self.carry_out(&plan, lost).await?;
             }
@@ -195,6 +194,11 @@ impl ClusterAdmin {
     /// As for [`ClusterAdmin::recover_from`].
     pub fn needs_recovery<'a>(&'a self, lost: &'a [NodeId]) -> BoxFuture<'a, Result<bool, KvError>> {
         Box::pin(async move { Ok(!self.checked_plan(lost).await?.rescues.is_empty()) })
+    }
+
+    /// Zero without a time, since the cluster's keepers may be among the lost nodes.
+    fn latest_if_sure(&self) -> Timestamp {
+        self.gateway.core.now().map_or(Timestamp::ZERO, |now| now.latest())
     }
 
     async fn checked_plan(&self, lost: &[NodeId]) -> Result<Plan, KvError> {

@@ -14,9 +14,11 @@ use meridian_shard::Write;
 use meridian_types::{NodeId, Span};
 
 use crate::Member;
+use crate::keepers::TIME_RECOVERED;
 
 impl Member {
     /// Returns a line for each loss. With `is_confirmed` it gives the rows up, and returns the foreign keys with orphans.
+    /// If most keepers are lost too, the time comes back first.
     ///
     /// # Errors
     /// One of `lost` answers, another node does not, or keys without a voter still have a replica.
@@ -28,7 +30,9 @@ impl Member {
     ) -> Result<Vec<String>, Box<dyn Error + Send + Sync>> {
         let schema = sessions.services().job_services()?;
         let (mut lines, gone) = self.cluster.losses_without(lost).await?;
+        let absent = self.time_lost_with(lost);
         if !is_confirmed {
+            lines.extend(absent.is_some().then(|| TIME_RECOVERED.to_owned()));
             lines.extend(
                 schema
                     .names_in(&gone)
@@ -39,6 +43,9 @@ impl Member {
                 lines.push("sequences that counted on the lost nodes skip far ahead".to_owned());
             }
             return Ok(lines);
+        }
+        if let Some(absent) = absent {
+            self.recover_time(&absent).await?;
         }
         self.cluster.go_on_without(lost).await?;
         let shards = self.cluster.replacements(lost).await?;

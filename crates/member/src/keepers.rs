@@ -31,6 +31,9 @@ const PREPARED_WITHIN: Duration = Duration::from_secs(20);
 /// A command waits this long for the end of a change, or for the time after a recovery.
 const DONE_WITHIN: Duration = Duration::from_secs(60);
 
+/// The line for the time in the plan of a recovery.
+pub(crate) const TIME_RECOVERED: &str = "the time: goes on from the surviving keepers, after about 10 s";
+
 fn refuse<T>(detail: impl Into<String>) -> Result<T, KvError> {
     Err(KvError::Unavailable { detail: detail.into() })
 }
@@ -166,18 +169,14 @@ impl Member {
         is_confirmed: bool,
     ) -> BoxFuture<'a, Result<Vec<String>, KvError>> {
         Box::pin(async move {
-            // A keeper may have left the cluster before its successor took over.
-            let (set, known) = (self.node.clock().sources(), self.node.known_nodes());
-            let departed = set.keepers().filter(|keeper| !known.contains(keeper));
-            let absent: Vec<NodeId> = lost.iter().copied().chain(departed).collect();
-            if !set.depends_on(&absent) {
+            let Some(absent) = self.time_lost_with(lost) else {
                 return self.cluster.recover_from(lost, is_confirmed).await;
-            }
+            };
             let has_shards = self.cluster.needs_recovery(lost).await?;
             if is_confirmed {
                 self.recover_time(&absent).await?;
             }
-            let mut lines = vec!["the time: goes on from the surviving keepers, after about 10 s".to_owned()];
+            let mut lines = vec![TIME_RECOVERED.to_owned()];
             if has_shards {
                 lines.extend(self.cluster.recover_from(lost, is_confirmed).await?);
             }
@@ -185,8 +184,17 @@ impl Member {
         })
     }
 
+    /// The nodes that [`Member::recover_time`] has to do without, if the cluster has no time without `lost`.
+    pub(crate) fn time_lost_with(&self, lost: &[NodeId]) -> Option<Vec<NodeId>> {
+        // A keeper may have left the cluster before its successor took over.
+        let (set, known) = (self.node.clock().sources(), self.node.known_nodes());
+        let departed = set.keepers().filter(|keeper| !known.contains(keeper));
+        let absent: Vec<NodeId> = lost.iter().copied().chain(departed).collect();
+        set.depends_on(&absent).then_some(absent)
+    }
+
     /// Needs neither a time nor a shard. Returns when every survivor has stored the new set, and this node has a time.
-    async fn recover_time(&self, lost: &[NodeId]) -> Result<(), KvError> {
+    pub(crate) async fn recover_time(&self, lost: &[NodeId]) -> Result<(), KvError> {
         let (clock, begun) = (self.node.clock(), Instant::now());
         let mut survivors = self.node.known_nodes();
         survivors.retain(|node| !lost.contains(node));

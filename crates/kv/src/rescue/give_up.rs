@@ -32,7 +32,7 @@ impl ClusterAdmin {
         let mut plan = plan(&self.survivors(lost).await?, lost);
         plan.check_map()?;
         let gone = std::mem::take(&mut plan.gone);
-        Ok((plan.words(self.gateway.core.now()?.latest()), gone))
+        Ok((plan.words(self.latest_if_sure()), gone))
     }
 
     /// Brings back the shards that have a voter, lists all shards of the survivors in the map, and bars the lost nodes.
