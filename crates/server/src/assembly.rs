@@ -363,25 +363,28 @@ async fn look_for_departures(
     folder: Arc<Folder>,
     stop: CancellationToken,
 ) {
-    loop {
-        match store.gone().await {
-            Ok(gone) if gone.contains(&admin.me().node) => admin.departed.cancel(),
-            Ok(gone) => {
-                admin.forget(gone);
-                if let Err(error) = store.silence_the_gone().await {
-                    tracing::debug!(%error, "the records of nodes that have left could not be written");
+    let looking = async {
+        loop {
+            match store.gone().await {
+                Ok(gone) if gone.contains(&admin.me().node) => admin.departed.cancel(),
+                Ok(gone) => {
+                    admin.forget(gone);
+                    if let Err(error) = store.silence_the_gone().await {
+                        tracing::debug!(%error, "the records of nodes that have left could not be written");
+                    }
                 }
+                Err(error) => tracing::debug!(%error, "the records of nodes could not be read"),
             }
-            Err(error) => tracing::debug!(%error, "the records of nodes could not be read"),
+            // A look reads the records of all nodes, so each node of a large cluster looks less often.
+            let pause = DEPARTURES_EVERY * (1 + store.node.peer_count() as u32 / 16);
+            tokio::time::sleep(pause).await;
         }
-        // A look reads the records of all nodes, so each node of a large cluster looks less often.
-        let pause = DEPARTURES_EVERY * (1 + store.node.peer_count() as u32 / 16);
-        if tokio::time::timeout(pause, admin.departed.cancelled()).await.is_ok() {
-            tracing::error!("{Decommissioned}");
-            crate::departure::write_out_logs(&folder);
-            return stop.cancel();
-        }
-    }
+    };
+    // The others no longer answer a node that has left, so its look may never end.
+    admin.departed.run_until_cancelled(looking).await;
+    tracing::error!("{Decommissioned}");
+    crate::departure::write_out_logs(&folder);
+    stop.cancel();
 }
 
 /// The running part of the answers to operators.
