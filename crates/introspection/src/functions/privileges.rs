@@ -108,8 +108,9 @@ fn relation(
             Some(number) => Part::Column(ColumnId(number)),
             // System columns, and those of other kinds of relations, have the privileges of the whole.
             None if addresses::has_column(scope, oid, column) => Part::Whole,
+            None if matches!(column, Datum::Int(_)) => return Ok(Datum::Null),
             None => {
-                let Some(name) = column.as_str() else { return Ok(Datum::Null) };
+                let name = column.as_str().unwrap_or_default();
                 let of_type = || composite(oid, scope).map(|ty| ty.head().name.as_str());
                 let relation = relation_name(scope.snapshot, oid).or_else(of_type).unwrap_or_default();
                 let message = format!("column \"{name}\" of relation \"{relation}\" does not exist");
