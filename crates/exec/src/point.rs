@@ -50,7 +50,7 @@ impl CompiledPoint {
         };
         let writer = match plan {
             // A SELECT uses the writer only to encode its key, and is allowed while the table is rewritten.
-            StatementPlan::PointSelect(_) => TableWriter::ignoring_lock(catalog, table)?,
+            StatementPlan::PointSelect(_) => TableWriter::for_keys(catalog, table)?,
             _ => TableWriter::prepared(catalog, table)?,
         };
         let changed: Vec<usize> = match plan {

@@ -558,13 +558,17 @@ impl TableWriter {
         let exclusions = Exclusion::of_table(catalog, table, &others)?;
         secondary.extend(others.into_iter().map(|e| e.writer));
         let generated = Generated::of(catalog, table)?;
-        let primary = IndexWriter::new(catalog, table, &table.primary)?;
+        Ok(TableWriter { secondary, exclusions, generated, ..Self::for_keys(catalog, table)? })
+    }
+
+    /// Encodes primary keys for a read, and must not write. It binds no stored text, so a broken one fails no read.
+    pub(crate) fn for_keys(catalog: &CatalogSnapshot, table: &TableDesc) -> Result<TableWriter> {
         Ok(TableWriter {
             table: table.id,
-            primary,
-            secondary,
-            exclusions,
-            generated,
+            primary: IndexWriter::new(catalog, table, &table.primary)?,
+            secondary: Vec::new(),
+            exclusions: Vec::new(),
+            generated: Generated::default(),
             types: StoredTypes::of(table),
             marks_updates: table.has_update_marks() && catalog.has(Gate::Sql4),
             marks_transactions: table.has_update_marks() && catalog.has(Gate::Sql5),
