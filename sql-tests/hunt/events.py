@@ -252,7 +252,7 @@ EVENTS = {
         Event(upgrade, OF_OUTAGES),
         Event(switch, (*OF_OUTAGES, "25006"), needs_standby=True),
         *(
-            Event(operation, (*OF_OUTAGES, "25006"), needs=["partners"], needs_standby=True)
+            Event(operation, (*OF_OUTAGES, "25006"), needs=["subscribers"], needs_standby=True)
             for operation in (restart, rehearse, fail_over, set_back, recover)
         ),
         Event(give_up, (*OF_OUTAGES, "57014"), needs=["regions"], nodes=6, is_last=True),

@@ -1,4 +1,4 @@
-"""Events that operators cause with whole sites. Each needs a standby, and the feature `partners`."""
+"""Events that operators cause with whole sites. Each needs a standby, and the feature `subscribers`."""
 
 import shutil
 import time

@@ -173,7 +173,7 @@ def check_the_second_before(world: World) -> None:
 
 FEATURE = Feature(
     # These cancel a job, end the chain, or take the workloads' nodes away. The new cluster has one region.
-    excludes=["cancel", "collect", "upgrade", "switch", "partners", "regions", "power", "cut"],
+    excludes=["cancel", "collect", "upgrade", "switch", "subscribers", "regions", "power", "cut"],
     changes=[back_up, restore, back_up],
     checks=[check_files],
     last_checks=[check_the_second_before],
