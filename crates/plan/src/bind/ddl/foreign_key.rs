@@ -3,8 +3,7 @@
 use std::borrow::Cow;
 
 use meridian_catalog::{
-    ColumnDesc, ForeignKeyDesc, IndexDesc, IndexId, KeyAction, Part, Relation, TableRef, Timing,
-    quote_ident,
+    ColumnDesc, ForeignKeyDesc, IndexDesc, IndexId, KeyAction, Part, Relation, TableRef, Timing, quote_ident,
 };
 use meridian_datum::commit_timestamp::misplaced;
 use meridian_datum::{CastContext, DataType, Result, SqlError, SqlState, can_cast};
