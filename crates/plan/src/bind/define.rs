@@ -39,6 +39,7 @@ impl Binder<'_> {
     ) -> Result<String> {
         let e = &with_marked_rows(e);
         let (_, findings) = self.with_findings(|b| bind(b, e).map(|bound| b.note_tree(&bound, &Some)))?;
+        self.params.refuse_any()?;
         let ctx = self.ctx;
         let print = |is_lean| expression_text(ctx, &findings, (unmarked(e), ty), rows, is_lean);
         let mut text = print(false)?;

@@ -101,6 +101,7 @@ impl DdlBinder<'_> {
         let ty = bound.ty();
         let sql =
             self.with_binder(|b| b.text_over_row((e, &ty), &findings, table.id.into(), &row.tables[0]))?;
+        self.params.refuse_any()?;
         findings.check_read_back(&*self.with_binder(|b| b.kept_findings(&sql, table))?)?;
         Ok(sql)
     }
