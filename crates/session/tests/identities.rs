@@ -189,10 +189,11 @@ async fn a_database_is_not_dropped_before_its_subscriptions() {
     run(&mut root, "create database other").await;
     let mut other = in_database(&world, "other").await;
     run(&mut other, SUBSCRIBE).await;
-    other.terminate().await;
-    fails(&mut root, "drop database other", "55006").await;
+    drop(other);
+    let told = run_block(&mut root, "drop database other").await;
+    assert!(told.contains("ERROR 55006") && told.contains("subscription"), "{told}");
     let mut other = in_database(&world, "other").await;
     run(&mut other, "drop subscription s").await;
-    other.terminate().await;
+    drop(other);
     run(&mut root, "drop database other").await;
 }
