@@ -9,6 +9,7 @@ use rust_stemmers::Algorithm as Older;
 use snowball_stemmers_rs::Algorithm as Newer;
 
 use crate::characters::to_lower;
+use crate::edition::Edition;
 use crate::parser::Kind;
 
 /// Longer words are no words of any language.
@@ -38,14 +39,6 @@ pub struct Config {
 enum Stem {
     Older(Older),
     Newer(Newer),
-}
-
-/// The rules by which words become lexemes. Indexes store lexemes, so all nodes of a cluster must follow the same ones.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Edition {
-    /// Those before cluster version 6: other marks, the libraries' stems as they are, and lexemes of any length.
-    Earlier,
-    Current,
 }
 
 impl Stem {

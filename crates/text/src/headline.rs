@@ -1,8 +1,9 @@
 //! `ts_headline`: the part of a text that shows best why it was found, with the words of the query marked.
 
 use crate::characters::is_space;
-use crate::config::{Edition, Lexized, Lexizer};
+use crate::config::{Lexized, Lexizer};
 use crate::document::{Position, WORD_BYTES_MAX, Weight};
+use crate::edition::Edition;
 use crate::error::{Error, ErrorKind, Result, parameter, syntax};
 use crate::evaluate::{Found, Ternary};
 use crate::parser::{Kind, tokens};

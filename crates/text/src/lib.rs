@@ -15,6 +15,7 @@ mod config;
 mod cover;
 mod document;
 mod document_text;
+mod edition;
 mod error;
 mod evaluate;
 mod headline;
@@ -28,9 +29,10 @@ mod rewrite;
 #[cfg(test)]
 mod tests;
 
-pub use config::{Config, Edition, Lexized, Lexizer, configs};
+pub use config::{Config, Lexized, Lexizer, configs};
 pub use cover::rank_by_cover;
 pub use document::{Document, Entry, POSITION_MAX, Position, Positions, Weight};
+pub use edition::Edition;
 pub use error::{Error, ErrorKind, Result};
 pub use evaluate::{Found, Ternary};
 pub use headline::{HeadlineOptions, headline};

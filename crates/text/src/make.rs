@@ -1,7 +1,8 @@
 //! Documents and queries of ordinary text.
 
-use crate::config::{Edition, Lexized, Lexizer};
+use crate::config::{Lexized, Lexizer};
 use crate::document::{Document, Position, WORD_BYTES_MAX, Weight};
+use crate::edition::Edition;
 use crate::error::Result;
 use crate::parser::tokens;
 use crate::query::{Item, Part, Query};

@@ -12,7 +12,7 @@ mod markup;
 mod number;
 
 use crate::characters::{self, is_mark, is_space, was_mark};
-use crate::config::Edition;
+use crate::edition::Edition;
 
 /// What a token is.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
