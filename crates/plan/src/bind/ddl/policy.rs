@@ -148,8 +148,8 @@ impl DdlBinder<'_> {
         let sql = self.with_binder(|b| {
             b.text_over_row((e, &meridian_datum::DataType::Bool), &findings, table.id.into(), &row.tables[0])
         })?;
-        // It has to read back before anything depends on it.
         self.params.refuse_any()?;
+        // It has to read back before anything depends on it.
         findings.check_read_back(&*self.with_binder(|b| b.kept_findings(&sql, table))?)?;
         Ok((sql, bound))
     }
