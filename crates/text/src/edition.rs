@@ -3,7 +3,7 @@
 /// The rules by which words become lexemes. Indexes store lexemes, so all nodes of a cluster must follow the same ones.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Edition {
-    /// Those before cluster version 6: other marks, the libraries' stems as they are, and lexemes of any length.
+    /// The rules before cluster version 6: other marks, the libraries' stems as they are, and lexemes of any length.
     Earlier,
     Current,
 }

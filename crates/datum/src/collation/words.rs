@@ -6,7 +6,7 @@ use icu_locale_core::LanguageIdentifier;
 use icu_properties::CodePointMapData;
 use icu_properties::props::WordBreak;
 
-/// What a character does in a word.
+/// The role of a character in a word.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Role {
     Letter,

@@ -449,7 +449,7 @@ impl PlainValue {
         &self.0.bytes
     }
 
-    /// Those that keys hold. Their order is that of the type, except for signed zeros.
+    /// The bytes that keys hold. Their order is that of the type, except for signed zeros.
     pub fn ordered(&self) -> &[u8] {
         if self.0.of.has_hidden { split_hidden(self.bytes()).0 } else { self.bytes() }
     }

@@ -41,7 +41,7 @@ impl Size {
 }
 
 impl Upkeep {
-    /// What a replica takes on the disk, roughly.
+    /// The bytes that a replica takes on the disk, roughly.
     pub(crate) fn bytes_of(&self, cell: &Cell) -> u64 {
         let now = self.clock.mono();
         let (span, applied) = {

@@ -58,7 +58,8 @@ impl Session {
         }
     }
 
-    /// Those of all databases, as the transaction sees them. Earlier releases have left those of dropped databases behind.
+    /// The subscriptions of all databases, as the transaction sees them. Earlier releases have left those of dropped
+    /// databases behind.
     async fn subscriptions(&mut self, catalog: &CatalogSnapshot) -> Result<Vec<Subscription>> {
         let (store, txn) = (Subscriptions::new(self.client.shared.kv.clone()), self.txn.writing_kv());
         let mut all = self.client.cancel.guard(store.list_for(txn.as_deref())).await??;

@@ -164,7 +164,7 @@ impl<'a> Tokens<'a> {
         Tokens { edition, ..self }
     }
 
-    /// What a word goes on over, beside ASCII letters and digits.
+    /// The characters that continue a word, beside ASCII letters and digits.
     fn continues(&self, c: Option<char>) -> bool {
         is_alpha(c)
             || c.is_some_and(|c| if self.edition == Edition::Current { is_mark(c) } else { was_mark(c) })

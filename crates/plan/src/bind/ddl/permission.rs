@@ -225,7 +225,7 @@ impl DdlBinder<'_> {
                 self.may_create(table.schema.into())
             }
             Ddl::AlterTable { table, actions } => {
-                // The owner of a partitioned table decides which partitions it has, whoever owns them.
+                // The owner of a partitioned table decides which partitions it has, also those of other roles.
                 let is_for_parent = match actions.as_slice() {
                     [AlterAction::Detach { .. }] => true,
                     [AlterAction::LookAtRows { name, .. }] => name == DEFAULT_PARTITION_CHECK,
@@ -253,7 +253,7 @@ impl DdlBinder<'_> {
                 })
             }
             Ddl::Several(changes) => {
-                // The owner of a partitioned table indexes its partitions, whoever owns them. An index's expressions
+                // The owner of a partitioned table indexes other roles' partitions too. An index's expressions
                 // read no table and write nothing, so they cannot use the rights of a partition's writers.
                 let below: BTreeSet<TableId> = match changes.last() {
                     Some(Ddl::CreateIndex { table, .. }) if table.partitioning.is_some() => {

@@ -92,7 +92,7 @@ impl<'a> DdlBinder<'a> {
         // As in PostgreSQL, a function in SQL needs no label if it is replaced by an immutable body.
         let declared = declared?;
         let has_routine = declared.any(&mut |e| matches!(e, Expr::Routine { .. }));
-        // What earlier releases have accepted stays valid where it is stored, and in a dump, which empties the search path.
+        // An earlier release's expression stays valid where it is stored, and in a dump, which empties the search path.
         let is_dump = self.ctx.search_path.iter().all(String::is_empty);
         let is_new = !self.resolver.reads_stored_text() && !is_dump;
         let is_fit = |bound: &Expr| is_immutable(bound) && !(is_new && is_unstable(e, bound));
