@@ -41,7 +41,11 @@ fn likeliest_first(bug: Planted, seeds: u64) -> impl Iterator<Item = u64> {
 
 /// Runs seeds until one fails, which it must do because of the bug.
 fn hunt_under(faults: Faults, bug: Planted, load: Option<Load>, seeds: u64) -> Box<Violation> {
-    let options = Options { faults, load, planted: Some(bug), ..Options::default() };
+    hunt_with(Options { faults, load, ..Options::default() }, bug, seeds)
+}
+
+fn hunt_with(options: Options, bug: Planted, seeds: u64) -> Box<Violation> {
+    let options = Options { planted: Some(bug), ..options };
     let found = likeliest_first(bug, seeds).find_map(|seed| run(seed, &options).err());
     let found = found.unwrap_or_else(|| panic!("{bug:?} was not found in {seeds} seeds"));
     println!("{bug:?}: {found}");
@@ -553,12 +557,16 @@ fn a_write_over_what_is_newer_than_its_snapshot_is_found_within_20_seeds() {
 }
 
 #[test]
-fn a_locking_read_that_the_horizon_has_passed_is_found_within_100_seeds() {
-    let faults = [Fault::Levels, Fault::Load, Fault::Collect, Fault::Loss, Fault::HandOver];
+fn a_locking_read_that_the_horizon_has_passed_is_found_within_20_seeds() {
+    let faults = [Fault::Levels, Fault::Load, Fault::Collect];
     let faults = faults.into_iter().fold(Faults::NONE, Faults::with);
     let calm = Load { clients: 8, keys: 9, pause: Duration::from_millis(20) };
-    let found = hunt_under(faults, Planted::Driver(DriverBug::LockPassedByHorizon), Some(calm), 100);
-    assert!(matches!(found.broken, Broken::WrongRead { .. }), "{found}");
+    // A snapshot must fall within a load, and the horizon must pass that load before the row is locked.
+    let hesitation = Duration::from_secs(1);
+    let options = Options { faults, load: Some(calm), hesitation, ..Options::default() };
+    let found = hunt_with(options, Planted::Driver(DriverBug::LockPassedByHorizon), 20);
+    // The row looks unchanged: to a writer of a weaker level, or to the comparison of a serializable one.
+    assert!(matches!(found.broken, Broken::LostUpdate { .. } | Broken::WrongRead { .. }), "{found}");
 }
 
 /// Nodes and gateways that save rounds.

@@ -79,6 +79,8 @@ pub(super) struct World<'a> {
     pub(super) keys: u64,
     /// Rests for up to this long between two transactions.
     pub(super) pause: Duration,
+    /// See [`Options::hesitation`](super::Options::hesitation).
+    pub(super) hesitation: Duration,
     pub(super) vanishes: bool,
     /// Some writes go to the shards ahead of their commits.
     pub(super) loads: bool,
@@ -122,6 +124,14 @@ impl World<'_> {
         self.schema_bug == Some(bug)
     }
 
+    /// Sleeps for up to the run's hesitation, divided by `divisor`. Returns the end, or `None` in a run without one.
+    fn hesitate(&mut self, divisor: u64) -> Option<Timestamp> {
+        let most = Some(self.hesitation.as_micros() / divisor).filter(|most| *most > 0)?;
+        let pause = Duration::from_micros(self.rng.below(most));
+        self.sleep(pause);
+        Some(self.now + pause)
+    }
+
     pub(super) fn sleep(&mut self, time: Duration) {
         let at = self.now + time;
         *self.timer = Some(self.timer.map_or(at, |t| t.min(at)));
@@ -155,6 +165,8 @@ struct Access {
 #[derive(Debug)]
 enum Stage {
     Reading,
+    /// Waits before its next read.
+    Hesitating(Timestamp),
     /// Thinks before it goes on.
     Thinking(Timestamp),
     /// Has what was read without locks compared.
@@ -345,11 +357,17 @@ impl Client {
                     Some(until) => w.sleep(until.since(w.now)),
                     None => {}
                 },
+                Stage::Hesitating(until) if until <= w.now => {
+                    self.txn().stage = Stage::Reading;
+                    self.next_read(w);
+                }
                 Stage::Thinking(until) if until <= w.now => self.finish_txn(w),
                 Stage::Dawdling(until) if until <= w.now => self.send_decide(w),
                 Stage::Passing { s, until } if until <= w.now => self.wait_past(s, w),
                 Stage::Passing { until, .. } => w.sleep(until.since(w.now)),
-                Stage::Thinking(until) | Stage::Dawdling(until) => w.sleep(until.since(w.now)),
+                Stage::Hesitating(until) | Stage::Thinking(until) | Stage::Dawdling(until) => {
+                    w.sleep(until.since(w.now));
+                }
                 _ => {}
             },
             State::Reads(_) => {}

@@ -204,6 +204,9 @@ pub struct Options {
     pub load: Option<Load>,
     /// How far leaders close timestamps ahead of their clocks, as those of GLOBAL tables do.
     pub ahead: Duration,
+    /// A gateway waits for up to this long after each read without locks, so that its snapshot grows old. A load stays
+    /// open for up to a tenth of it.
+    pub hesitation: Duration,
     /// Keep the whole trace, not only its digest.
     pub record: bool,
     /// The bug in every node.
@@ -220,6 +223,7 @@ impl Default for Options {
             time: Duration::from_secs(30),
             load: None,
             ahead: Duration::ZERO,
+            hesitation: Duration::ZERO,
             record: false,
             #[cfg(feature = "planted-bugs")]
             planted: None,
@@ -257,6 +261,7 @@ pub(super) struct Weather {
     pub(super) fault_pause_ms: u64,
     pub(super) log_retain: u64,
     pub(super) ahead: Duration,
+    pub(super) hesitation: Duration,
 }
 
 impl Weather {
@@ -341,6 +346,7 @@ impl Weather {
             fault_pause_ms,
             log_retain: if faults.has(Fault::Snapshot) { retain } else { u64::MAX },
             ahead: options.ahead,
+            hesitation: options.hesitation,
         }
     }
 }

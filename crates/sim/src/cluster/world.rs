@@ -621,6 +621,7 @@ impl Cluster {
             timer: &mut timer,
             keys: self.setup.weather.load.keys,
             pause: self.setup.weather.load.pause,
+            hesitation: self.setup.weather.hesitation,
             has_levels: self.setup.weather.faults.has(Fault::Levels),
             keeps_snapshots,
             overwrites,

@@ -107,6 +107,7 @@ impl Client {
                 }
                 Stage::Settling | Stage::Resolving => self.idle(w),
                 Stage::Reading
+                | Stage::Hesitating(_)
                 | Stage::Thinking(_)
                 | Stage::Comparing
                 | Stage::Hiding
@@ -163,7 +164,7 @@ impl Client {
                 Stage::Settling | Stage::Withdrawing => self.on_settled(answer, w),
                 Stage::Asking => self.on_outcome(&call, answer, w),
                 Stage::Resolving => self.on_resolved(w),
-                Stage::Thinking(_) | Stage::Dawdling(_) | Stage::Passing { .. } => {}
+                Stage::Hesitating(_) | Stage::Thinking(_) | Stage::Dawdling(_) | Stage::Passing { .. } => {}
             },
         }
     }

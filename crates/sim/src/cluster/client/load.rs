@@ -134,8 +134,13 @@ impl Client {
             (Some(_), _) => return self.abort(w),
             (None, _) => drop(txn.load.parts.pop()),
         }
-        if !self.hide_next(w) {
-            self.finish_txn(w);
+        if self.hide_next(w) {
+            return;
+        }
+        // Others take snapshots meanwhile. Longer loads would overlap, and hold the horizon back.
+        match w.hesitate(10) {
+            Some(until) => self.txn().stage = Stage::Thinking(until),
+            None => self.finish_txn(w),
         }
     }
 }

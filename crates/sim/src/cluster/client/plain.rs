@@ -60,13 +60,21 @@ impl Client {
             txn.at += usize::from(!writes);
             w.stats.weak_reads += 1;
             w.history.push(Op::Read { begin, end: w.now, at, is_present: true, reads: seen });
-            return self.next_read(w);
+            return self.hesitate(w);
         }
         txn.reads.extend(seen);
         txn.noted.push(span.clone());
         txn.since = latest;
         txn.at += 1;
-        self.next_read(w);
+        self.hesitate(w);
+    }
+
+    /// Goes on to the next read, at once unless the run asks for old snapshots.
+    fn hesitate(&mut self, w: &mut World<'_>) {
+        match w.hesitate(1) {
+            Some(until) => self.txn().stage = Stage::Hesitating(until),
+            None => self.next_read(w),
+        }
     }
 
     /// Has what was read locked and compared, unless the commit does it. False where there is nothing to do.
