@@ -27,6 +27,9 @@ const SWEEP_EVERY: u64 = 10;
 /// Rounds between two probes of the disk: a second.
 const PROBE_EVERY: u64 = 10;
 
+/// Rounds between two choices of the leaders in demand: a second.
+const DEMAND_EVERY: u64 = 10;
+
 /// Rounds between two searches for idle links: a minute.
 const IDLE_LINKS_EVERY: u64 = 600;
 
@@ -128,6 +131,9 @@ impl Inner {
             self.upkeep.probe(self);
         }
         self.turns.watch_leaders(rounds.done, || self.replicas.cells().busy_leaders());
+        if rounds.done.is_multiple_of(DEMAND_EVERY) {
+            self.replicas.choose_leaders_in_demand(self);
+        }
         rounds.ahead = self.broadcast_closed();
         self.keep_clock(rounds.done);
         let awaited = self.peers.awaited();

@@ -74,6 +74,8 @@ pub struct NodeOptions {
     pub stalled_rounds: u64,
     /// A leader with so many plain reads in a second admits them without its lock.
     pub window_reads_min: u64,
+    /// Leaders in demand have short leases without steady writes (docs/decisions/0097). Servers run with it.
+    pub fails_over_quickly: bool,
     /// The number of turns that share the groups: a power of two, at most [`NodeOptions::TURNS_MAX`].
     pub turns: usize,
 }
@@ -100,6 +102,7 @@ impl Default for NodeOptions {
             page_rows_min: PAGE_ROWS_MIN.get(),
             stalled_rounds: 100,
             window_reads_min: WINDOW_READS_MIN.get(),
+            fails_over_quickly: false,
             turns: 1,
         }
     }

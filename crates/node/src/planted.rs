@@ -77,6 +77,12 @@ pub enum Planted {
     UnboundedElections,
     /// A shard with waiting clients queues for its election like any other.
     ElectInOrder,
+    /// The system shard counts as busy only by its requests (a quiet one fails over after a full lease).
+    SystemShardRests,
+    /// Reads make no leader busy (a shard that is only read fails over after a full lease).
+    ReadLeadersRest,
+    /// Any number of leaders is in demand (a node with many shards that are read lets none rest).
+    AllReadLeadersWake,
     /// No log is kept on disk for an absent member (it needs a snapshot).
     ArchiveNothing,
     /// The log is kept for a member that never returns.

@@ -28,6 +28,12 @@ pub(crate) struct Terms {
     full_until: Timestamp,
     /// The times of the last two proposals.
     proposed_at: [Option<Timestamp>; 2],
+    /// See [`Replica::set_in_demand`].
+    pub(crate) is_in_demand: bool,
+    /// When the leader made the latest request that a quorum has granted, by `earliest`.
+    granted: Timestamp,
+    /// The round trips of the last two renewals. The shorter one counts, so one late answer costs no short lease.
+    renewal_trips: [Option<Duration>; 2],
 }
 
 impl Config {
@@ -57,8 +63,15 @@ impl Leader {
         if self.has_lapsed(now) {
             self.terms.keep_full(config, now);
         }
-        let is_busy = self.terms.proposed_at[0].is_some_and(|at| now.mono.since(at) < config.retry());
-        let cost = self.pace.to_quorum.map(|trip| trip + tt.latest().since(tt.earliest()));
+        let is_written = self.terms.proposed_at[0].is_some_and(|at| now.mono.since(at) < config.retry());
+        let is_busy = is_written || self.terms.is_in_demand;
+        // Without proposals, `to_quorum` is unknown or old.
+        let trip = if is_written {
+            self.pace.to_quorum
+        } else {
+            self.terms.renewal_trips.into_iter().flatten().min()
+        };
+        let cost = trip.map(|trip| trip + tt.latest().since(tt.earliest()));
         let is_near =
             |short: &Duration| cost.is_some_and(|c| c.as_nanos() <= short.as_nanos() / ROUND_TRIPS_MIN);
         match config.short_lease.filter(is_near) {
@@ -67,6 +80,20 @@ impl Leader {
                 short
             }
             Some(_) | None => config.lease,
+        }
+    }
+
+    /// Measures the round trip of a renewal, if the vote that has just arrived completes its quorum.
+    pub(crate) fn time_renewal(&mut self, core: &Core, now: Now) {
+        let Some(tt) = now.tt else { return };
+        let granted = core.membership.reached_without(&core.lost, |node| match self.peers.get(&node) {
+            _ if node == core.node() => tt.earliest(),
+            Some(peer) => peer.granted,
+            None => Timestamp::ZERO,
+        });
+        if granted > self.terms.granted {
+            self.terms.granted = granted;
+            self.terms.renewal_trips = [self.terms.renewal_trips[1], Some(tt.earliest().since(granted))];
         }
     }
 
@@ -122,6 +149,14 @@ impl Replica {
         }
         leader.terms.keep_full(&self.core.config, now);
         is_full
+    }
+
+    /// Makes this leader count as busy without proposals, or ends that. It does not rest meanwhile, because beats grant
+    /// only full leases. The setting ends with the leadership.
+    pub fn set_in_demand(&mut self, is_in_demand: bool) {
+        if let Role::Leader(leader) = &mut self.role {
+            leader.terms.is_in_demand = is_in_demand;
+        }
     }
 
     /// True if this leader's short lease has run out, and it still hopes for a renewal.

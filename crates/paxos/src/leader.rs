@@ -333,7 +333,9 @@ impl Leader {
             && let Some(peer) = self.peers.get_mut(&from)
         {
             peer.lease_end = peer.lease_end.max(grant.leader_earliest + grant.length);
+            peer.granted = peer.granted.max(grant.leader_earliest);
             self.update_lease(core, now);
+            self.time_renewal(core, now);
         }
     }
 
@@ -460,6 +462,7 @@ impl Leader {
             && self.reconfiguring.is_none()
             && self.notify_at.is_none()
             && self.pace.held.is_empty()
+            && !self.terms.is_in_demand
             && self.has_full_lease(&core.config)
             && self.own_match == last
             && self.quorum_lease_end >= self.lease_end

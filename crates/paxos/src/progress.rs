@@ -36,6 +36,8 @@ pub(crate) struct Progress {
     pub(crate) settled_told: Slot,
     /// The lease end that this member's vote supports.
     pub(crate) lease_end: Timestamp,
+    /// When the leader made the latest request that this member has granted, by `earliest`.
+    pub(crate) granted: Timestamp,
     /// False while probing.
     pub(crate) streaming: bool,
     /// When to give up waiting for an answer to what was sent.
@@ -58,6 +60,7 @@ impl Progress {
             known: Slot::ZERO,
             settled_told: Slot::ZERO,
             lease_end: Timestamp::ZERO,
+            granted: Timestamp::ZERO,
             streaming: true,
             resend_at: None,
             is_prompt: true,

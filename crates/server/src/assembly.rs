@@ -238,6 +238,7 @@ pub(crate) async fn start(parts: Parts, membership: Membership) -> Result<Member
             row_cache_bytes: crate::memory::share(NodeOptions::default().row_cache_bytes, 32)
                 + crate::memory::spare(10),
             log_bytes: crate::memory::share(NodeOptions::default().log_bytes, 16),
+            fails_over_quickly: true,
             turns: turns.unwrap_or_else(|| NodeOptions::turns_for(cores)),
             ..NodeOptions::default()
         },

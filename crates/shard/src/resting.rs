@@ -67,6 +67,11 @@ impl Replica {
         self.paxos.is_futile(from, message, now)
     }
 
+    /// See [`paxos::Replica::set_in_demand`]. A leader that closes timestamps ahead needs a full lease, and ignores it.
+    pub fn set_in_demand(&mut self, is_in_demand: bool) {
+        self.paxos.set_in_demand(is_in_demand && self.ahead == Duration::ZERO);
+    }
+
     /// Rests from here on.
     pub fn rest(&mut self) {
         self.paxos.rest();

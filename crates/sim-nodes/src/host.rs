@@ -220,6 +220,7 @@ impl Host {
                 log_retain: if is_calm { NodeOptions::default().log_retain } else { self.log_retain },
                 archives_logs: is_calm || self.archives_logs,
                 page_rows_min: 1,
+                fails_over_quickly: true,
                 // Reads through a window are counted in lumps, which are too coarse for a simulated load.
                 window_reads_min: if globe.is_some() && !self.surroundings.has_regions() {
                     u64::MAX

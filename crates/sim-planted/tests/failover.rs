@@ -1,7 +1,9 @@
 //! The bugs around a node's absence. The first seed must find each; `meridian-sim` runs it without them.
 
 use meridian_node::Planted;
-use meridian_sim::failover::{lose_leader, lose_quorum, miss_entries};
+use meridian_sim::failover::{
+    lose_leader, lose_quorum, lose_read_leader, lose_system_leader, miss_entries, read_many,
+};
 
 fn assert_found<T: std::fmt::Debug>(outcome: Result<T, String>, says: &str) {
     assert!(outcome.as_ref().is_err_and(|found| found.contains(says)), "{outcome:?}");
@@ -40,4 +42,19 @@ fn a_missing_archive_is_found() {
 #[test]
 fn an_archive_for_a_dead_node_is_found() {
     assert_found(miss_entries(1, |node| node.plant(Planted::ArchiveForEver)), "a dead node");
+}
+
+#[test]
+fn a_system_shard_with_a_full_lease_is_found() {
+    assert_found(lose_system_leader(1, |node| node.plant(Planted::SystemShardRests)), "a full lease");
+}
+
+#[test]
+fn a_read_shard_with_a_full_lease_is_found() {
+    assert_found(lose_read_leader(1, |node| node.plant(Planted::ReadLeadersRest)), "a full lease");
+}
+
+#[test]
+fn reads_that_wake_all_leaders_are_found() {
+    assert_found(read_many(1, |node| node.plant(Planted::AllReadLeadersWake)), "too many");
 }

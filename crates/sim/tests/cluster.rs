@@ -244,6 +244,18 @@ fn leaders_that_give_way_break_no_promise() {
     }
 }
 
+/// The load is light, so most short leases come from demand.
+#[test]
+fn leaders_in_demand_break_no_promise() {
+    let kinds = [Fault::Demand, Fault::Thrift, Fault::Reset, Fault::Pause, Fault::OneWay, Fault::Crash];
+    let load = Some(Load { clients: 3, keys: 24, pause: Duration::from_millis(150) });
+    for faults in [kinds.into_iter().fold(Faults::NONE, Faults::with), Faults::all().with(Fault::Demand)] {
+        let stats =
+            runs(0..20, &Options { faults, load, time: Duration::from_secs(10), ..Options::default() });
+        assert!(stats.iter().map(|s| s.commits).sum::<u64>() > 100);
+    }
+}
+
 /// Each kind alone, so that a replay with a list of faults means what it says.
 #[test]
 fn every_fault_alone() {

@@ -21,6 +21,7 @@ use crate::disk::readers::Admitted;
 use crate::heat::{Heat, Scanned};
 use crate::replicas::churn::Churn;
 use crate::replicas::core_lock::{CoreLock, Traffic};
+use crate::replicas::in_demand::Requests;
 use crate::replicas::resting::{NEVER_IDLE, Rest};
 use crate::turn::ApplyJob;
 use crate::upkeep::size::Size;
@@ -100,6 +101,7 @@ pub(crate) struct Core {
     pub(crate) demand: Demand,
     /// The request load on this leader.
     pub(crate) heat: Heat,
+    pub(crate) requests: Requests,
     pub(crate) traffic: Traffic,
     /// The generation whose members the node's contacts have met.
     pub(crate) met: u64,
@@ -163,6 +165,7 @@ impl Cell {
                 idle_since: Timestamp::ZERO,
                 demand: Demand::new(Timestamp::ZERO),
                 heat: Heat::default(),
+                requests: Requests::default(),
                 traffic: Traffic::default(),
                 met: 0,
                 beats_seen: 0,

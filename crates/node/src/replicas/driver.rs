@@ -27,6 +27,7 @@ use crate::planted::Planted;
 use crate::replicas::cell::{Cell, Core, Phase, Reading, Reply, Waiter};
 use crate::replicas::core_lock::CoreGuard;
 use crate::replicas::giving_way;
+use crate::replicas::in_demand::Requests;
 use crate::replicas::resting::Rest;
 
 /// Requests that may wait at one replica; further ones are refused as overload.
@@ -229,6 +230,13 @@ impl Replicas {
             return;
         }
         core.traffic.note(request, self.options.window_reads_min);
+        // A follower asks for a closed timestamp on behalf of its reader.
+        if is_for_clients(request)
+            || is_snapshot_read(request)
+            || matches!(request, Request::CloseTimestamp { .. })
+        {
+            self.count_request(core);
+        }
         if is_for_clients(request) {
             core.demand.note(from);
             core.heat.note(request);
@@ -297,7 +305,7 @@ impl Replicas {
         (own, epoch): (Option<RequestId>, u64),
         effects: &mut Effects,
     ) {
-        let Core { replica, outputs: out, waiters, is_leading, demand, heat, .. } = core;
+        let Core { replica, outputs: out, waiters, is_leading, demand, heat, requests, .. } = core;
         for serve in out.serve.drain(..) {
             if Some(serve.id) == own {
                 effects.reads.push((None, Admitted { serve, epoch, was_queued: false }));
@@ -332,6 +340,8 @@ impl Replicas {
             *is_leading = leading;
             *demand = Demand::new(self.clock.now().mono);
             *heat = Heat::new(self.clock.mono());
+            *requests = Requests::default();
+            self.nominate(replica.descriptor());
             cell.scanned.take();
             self.cells.note_leading(cell, leading);
         }

@@ -6,11 +6,11 @@
 
 use std::collections::BTreeMap;
 
-use meridian_keys::user_span;
 use meridian_paxos::{Election, MemberKind};
 use meridian_types::{Duration, GroupId, NodeId, Timestamp};
 
 use super::cell::{Core, Phase, Rank, Ticket};
+use super::in_demand::is_system;
 use super::{Parts, Replicas};
 use crate::planted::Planted;
 
@@ -106,7 +106,7 @@ impl Replicas {
             shard.replicas.contains(&(self.node, MemberKind::Voter))
                 && 2 * voting().filter(is_live).count() > voting().count()
         };
-        if shard.span.start < user_span().start || host.has(Planted::UnboundedElections) {
+        if is_system(shard) || host.has(Planted::UnboundedElections) {
             Rank::System
         } else if is_wanted && !host.has(Planted::ElectInOrder) {
             Rank::Wanted

@@ -9,6 +9,7 @@ pub(crate) mod driver;
 mod early;
 mod elections;
 pub(crate) mod giving_way;
+mod in_demand;
 pub(crate) mod merges;
 mod odd;
 mod recalls;
@@ -28,6 +29,7 @@ use self::cell::{Cell, Phase};
 use self::cells::Cells;
 use self::early::Early;
 use self::elections::Elections;
+use self::in_demand::Candidates;
 use self::recalls::Recalls;
 use self::resting::Resting;
 use crate::clock::NodeClock;
@@ -71,6 +73,7 @@ pub(crate) struct Replicas {
     resting: Resting,
     early: Mutex<Early>,
     elections: Mutex<Elections>,
+    candidates: Candidates,
     recalls: Mutex<Recalls>,
     readers: Readers,
     recovery: OnceLock<Arc<dyn RecoveryHandler>>,
@@ -99,6 +102,7 @@ impl Replicas {
             resting: Resting::new(seed << 20),
             early: Mutex::default(),
             elections: Mutex::default(),
+            candidates: Candidates::default(),
             recalls: Mutex::default(),
             readers: Readers::new(disk.clone(), counters.clone()),
             recovery: OnceLock::new(),

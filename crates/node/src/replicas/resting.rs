@@ -185,7 +185,7 @@ impl Replicas {
     }
 
     /// Wakes replicas, and lets them go on.
-    fn rouse(&self, host: &impl Parts, groups: impl IntoIterator<Item = GroupId>) {
+    pub(super) fn rouse(&self, host: &impl Parts, groups: impl IntoIterator<Item = GroupId>) {
         for group in groups {
             let Some(cell) = self.cells.get(group) else { continue };
             let mut core = cell.core.lock();

@@ -82,3 +82,22 @@ fn a_replaced_leader_does_not_disturb_its_successor() {
     let trace = run(&mut world, "heal; advance 5000ms");
     assert!(trace.contains("n1 FOLLOWS") && !trace.contains("LEADS"), "{trace}");
 }
+
+/// A group whose leader has been in demand for longer than a full lease, and has proposed nothing.
+fn in_demand() -> World {
+    let mut world = World::default();
+    run(&mut world, "economize; cluster n1 n2 n3; campaign n1; deliver; demand n1; advance 6000ms");
+    world
+}
+
+#[test]
+fn a_leader_in_demand_has_a_short_lease_without_proposals() {
+    let trace = run(&mut in_demand(), "crash n1; suspect n2 n1; suspect n3 n1; advance 1300ms");
+    assert_eq!(trace.matches("LEADS").count(), 1, "{trace}");
+}
+
+#[test]
+fn a_leader_in_demand_outlasts_a_silence_of_two_seconds() {
+    let trace = run(&mut in_demand(), "isolate n1; advance 2000ms; heal; advance 5000ms");
+    assert!(!trace.contains("FOLLOWS") && !trace.contains("LEADS"), "{trace}");
+}

@@ -68,6 +68,9 @@ impl World {
             "cluster" => self.cluster(members(words)),
             "economize" => self.economizes = true,
             "suspect" => self.step(node(next()), Input::Suspect(node(next()))),
+            "demand" => {
+                self.nodes.get_mut(&node(next())).unwrap().replica.as_mut().unwrap().set_in_demand(true);
+            }
             "later" => {
                 self.step(node(next()), Input::ProposeLater(Bytes::copy_from_slice(next().as_bytes())))
             }

@@ -33,7 +33,7 @@ impl Cluster {
         let pause = 50 + self.rng.below(self.weather().fault_pause_ms);
         self.scheduler.after(Duration::from_millis(pause), Event::Fault);
         // How often each kind happens, relative to the others.
-        const KINDS: [(Fault, u64); 15] = [
+        const KINDS: [(Fault, u64); 16] = [
             (Fault::Pause, 3),
             (Fault::Crash, 6),
             (Fault::Partition, 2),
@@ -49,6 +49,7 @@ impl Cluster {
             (Fault::Machines, 4),
             (Fault::Merge, 4),
             (Fault::Disks, 3),
+            (Fault::Demand, 8),
         ];
         let kinds: Vec<(Fault, u64)> = KINDS.into_iter().filter(|(fault, _)| self.has(*fault)).collect();
         let total: u64 = kinds.iter().map(|(_, weight)| weight).sum();
@@ -109,6 +110,7 @@ impl Cluster {
             Fault::Split => self.split(victim),
             Fault::Merge => self.merge(victim),
             Fault::Disks => self.stall_disks(victim),
+            Fault::Demand => self.shift_demand(),
             Fault::Members => self.change_members(victim),
             Fault::Collect => self.node_ids().for_each(|node| self.collect(node)),
             Fault::Clocks => self.disturb_within_bounds(victim),
@@ -150,6 +152,13 @@ impl Cluster {
         }
         self.give_way(victim, true);
         self.scheduler.after(lasts, Event::DiskRecovers { node: victim });
+    }
+
+    /// Safety must not depend on a node's choice of the leaders in demand, so the choice is random.
+    fn shift_demand(&mut self) {
+        for hosted in self.nodes.values_mut().flat_map(|node| node.replicas.values_mut()) {
+            hosted.replica.set_in_demand(self.rng.chance(3, 4));
+        }
     }
 
     pub(super) fn give_way(&mut self, id: NodeId, gives_way: bool) {

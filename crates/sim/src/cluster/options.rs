@@ -66,11 +66,13 @@ pub enum Fault {
     Misses,
     /// Disks stall, replicas give way and take that back, and durable votes are extended at once.
     Disks,
+    /// Leaders come into demand and leave it, so that their leases are short without writes.
+    Demand,
 }
 
 impl Fault {
     /// All of them, with the names that the command line knows.
-    pub const ALL: [(Fault, &'static str); 26] = [
+    pub const ALL: [(Fault, &'static str); 27] = [
         (Fault::Loss, "loss"),
         (Fault::Duplication, "duplication"),
         (Fault::Reordering, "reordering"),
@@ -97,6 +99,7 @@ impl Fault {
         (Fault::Thrift, "thrift"),
         (Fault::Misses, "misses"),
         (Fault::Disks, "disks"),
+        (Fault::Demand, "demand"),
     ];
 }
 
@@ -109,11 +112,12 @@ impl Faults {
     pub const NONE: Faults = Faults(0);
 
     /// Every one but [`Fault::Machines`], which is asked for by name: together with others it still ends in clocks that
-    /// are wrong, and whether the model or the judge of clocks is to blame is not settled. [`Fault::Misses`] and
-    /// [`Fault::Disks`] are asked for by name, too, so that the recorded seeds take the same steps.
+    /// are wrong, and whether the model or the judge of clocks is to blame is not settled. [`Fault::Misses`],
+    /// [`Fault::Disks`] and [`Fault::Demand`] are asked for by name, too, so that the recorded seeds take the same
+    /// steps.
     pub fn all() -> Self {
         let every = Fault::ALL.iter().fold(Faults::NONE, |set, (fault, _)| set.with(*fault));
-        every.without(Fault::Machines).without(Fault::Misses).without(Fault::Disks)
+        every.without(Fault::Machines).without(Fault::Misses).without(Fault::Disks).without(Fault::Demand)
     }
 
     /// This one, too.
@@ -305,6 +309,7 @@ impl Weather {
                     | Fault::Schema
                     | Fault::Reset
                     | Fault::Disks
+                    | Fault::Demand
                     | Fault::Machines
                     | Fault::Load
                     | Fault::Merge

@@ -3,6 +3,7 @@
 //! The other simulations compute in no time, so no queue ever grows there. Here a step takes processor time, and
 //! messages wait for it. Each run calls `prepare` for a node that starts, which may plant a bug.
 
+mod timers;
 mod world;
 
 use meridian_keys::local;
@@ -11,6 +12,7 @@ use meridian_paxos::MemberKind::{ReadOnly, Voter};
 use meridian_storage::{Family, Reader};
 use meridian_types::{Duration, GroupId, Slot};
 
+pub use self::timers::{lose_read_leader, lose_system_leader, read_many};
 use self::world::World;
 
 const GROUP: GroupId = GroupId::new(1);

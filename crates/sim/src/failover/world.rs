@@ -7,13 +7,13 @@ use std::sync::{Arc, Mutex, MutexGuard, OnceLock, Weak};
 use std::task::{Context, Poll, Waker};
 
 use bytes::Bytes;
-use meridian_keys::{FIRST_USER_OID, TableId, table_span};
+use meridian_keys::{FIRST_USER_OID, TableId, table_span, user_span};
 use meridian_node::{InstantDisk, Node, NodeClock, NodeConfig, NodeOptions, Simulated};
 use meridian_paxos::MemberKind;
 use meridian_rpc::ShardClient;
 use meridian_rpc::admin::NodeAddress;
 use meridian_rpc::peer::{PeerHandler, PeerMessage, SendError, Transport};
-use meridian_shard::{ReadSet, Request, Response, ShardDescriptor, TxnRef, Write};
+use meridian_shard::{ReadMode, ReadOp, ReadSet, Request, Response, ShardDescriptor, TxnRef, Write};
 use meridian_storage::MemoryEngine;
 use meridian_types::{Duration, GroupId, NodeId, SeededRng, Span, Timestamp, TxnId};
 
@@ -22,6 +22,9 @@ const TICK: Duration = Duration::from_millis(5);
 
 /// Groups that are created in one tick.
 const CREATED_AT_ONCE: u64 = 100;
+
+/// The group of the keys below all tables.
+pub(super) const SYSTEM: GroupId = GroupId::new(999_999);
 
 #[derive(Default)]
 struct Network {
@@ -46,6 +49,9 @@ fn id(host: usize) -> NodeId {
 }
 
 fn span(group: GroupId) -> Span {
+    if group == SYSTEM {
+        return Span::new(Span::ALL.start, Some(user_span().start));
+    }
     table_span(TableId::new(u64::from(FIRST_USER_OID) + group.get()))
 }
 
@@ -90,6 +96,8 @@ pub(super) struct World<'a> {
     clock: Arc<NodeClock>,
     rng: SeededRng,
     prepare: &'a dyn Fn(&Node),
+    /// See [`NodeOptions::fails_over_quickly`].
+    fails_over_quickly: bool,
     /// Takes the nodes' background work and never runs it, so no snapshot is sent.
     background: tokio::runtime::Runtime,
 }
@@ -97,6 +105,21 @@ pub(super) struct World<'a> {
 impl<'a> World<'a> {
     /// A host for each of the members. The first leads all groups, which count from 1.
     pub(super) fn new(seed: u64, members: &[MemberKind], groups: u64, prepare: &'a dyn Fn(&Node)) -> Self {
+        World::build(seed, members, groups, false, prepare)
+    }
+
+    /// Three voters with a server's timers. They also have the group [`SYSTEM`].
+    pub(super) fn of_servers(seed: u64, groups: u64, prepare: &'a dyn Fn(&Node)) -> Self {
+        World::build(seed, &[MemberKind::Voter; 3], groups, true, prepare)
+    }
+
+    fn build(
+        seed: u64,
+        members: &[MemberKind],
+        groups: u64,
+        are_servers: bool,
+        prepare: &'a dyn Fn(&Node),
+    ) -> Self {
         let time = Arc::new(AtomicU64::new(0));
         let inboxes = members.iter().map(|_| VecDeque::new()).collect();
         let mut world = World {
@@ -108,11 +131,12 @@ impl<'a> World<'a> {
             time,
             rng: SeededRng::new(seed),
             prepare,
+            fails_over_quickly: are_servers,
             background: tokio::runtime::Builder::new_current_thread().build().expect("it needs no I/O"),
         };
         (0..members.len()).for_each(|host| world.start(host));
         world.pass(Duration::from_millis(200));
-        for group in (1..=groups).map(GroupId::new) {
+        for group in (1..=groups).map(GroupId::new).chain(are_servers.then_some(SYSTEM)) {
             let replicas = members.iter().enumerate().map(|(host, kind)| (id(host), *kind)).collect();
             let shard = ShardDescriptor { group, span: span(group), generation: 1, replicas };
             for host in 0..members.len() {
@@ -137,7 +161,12 @@ impl<'a> World<'a> {
             clock: self.clock.clone(),
             transport: port.clone(),
             seed: self.rng.next_u64(),
-            options: NodeOptions { row_cache_bytes: 1 << 20, log_retain: 8, ..NodeOptions::default() },
+            options: NodeOptions {
+                row_cache_bytes: 1 << 20,
+                log_retain: 8,
+                fails_over_quickly: self.fails_over_quickly,
+                ..NodeOptions::default()
+            },
             horizons: Arc::default(),
         };
         let driver = Simulated::new(config.seed, Arc::new(InstantDisk));
@@ -153,6 +182,15 @@ impl<'a> World<'a> {
         self.hosts[host] = None;
         self.set_apart(host);
         lock(&self.network).inboxes[host].clear();
+    }
+
+    /// Ends a process on a machine that runs on, so that its peers see their connections break.
+    pub(super) fn kill_process(&mut self, host: usize) {
+        self.kill(host);
+        let _entered = self.background.enter();
+        for peer in self.hosts.iter().flatten() {
+            peer.port.handler.get().and_then(Weak::upgrade).expect("the host runs").disconnected(id(host));
+        }
     }
 
     pub(super) fn set_apart(&self, host: usize) {
@@ -212,6 +250,18 @@ impl<'a> World<'a> {
             self.pass(Duration::from_millis(100));
         }
         Ok(())
+    }
+
+    /// Makes a strong read at each of the groups, and waits a tick. Returns `true` if the host has served all of them.
+    pub(super) fn read(&mut self, host: usize, groups: impl IntoIterator<Item = GroupId>) -> bool {
+        let read = |group: GroupId| {
+            let ops = vec![ReadOp::Get(span(group).start)];
+            self.node(host).call(id(host), group, Request::Read { mode: ReadMode::Strong, ops })
+        };
+        let calls: Vec<_> = groups.into_iter().map(read).collect();
+        self.tick();
+        let mut context = Context::from_waker(Waker::noop());
+        calls.into_iter().all(|mut call| matches!(Pin::new(&mut call).poll(&mut context), Poll::Ready(Ok(_))))
     }
 
     /// Commits a row, and asks the hosts in turn as a gateway would.
