@@ -74,7 +74,8 @@ pub struct NodeOptions {
     pub stalled_rounds: u64,
     /// A leader with so many plain reads in a second admits them without its lock.
     pub window_reads_min: u64,
-    /// Leaders in demand have short leases without steady writes (docs/decisions/0097). Servers run with it.
+    /// Leaders in demand have short leases without steady writes, and a leader that loses its lease canvasses at once
+    /// (docs/decisions/0097). Servers run with it.
     pub fails_over_quickly: bool,
     /// The number of turns that share the groups: a power of two, at most [`NodeOptions::TURNS_MAX`].
     pub turns: usize,

@@ -83,6 +83,8 @@ pub enum Planted {
     ReadLeadersRest,
     /// Any number of leaders is in demand (a node with many shards that are read lets none rest).
     AllReadLeadersWake,
+    /// A leader that has lost its lease waits for another lease, while the votes for it block its rivals.
+    SitOutLease,
     /// No log is kept on disk for an absent member (it needs a snapshot).
     ArchiveNothing,
     /// The log is kept for a member that never returns.

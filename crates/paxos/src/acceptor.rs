@@ -142,6 +142,10 @@ impl Replica {
         if ballot > core.promised {
             core.promise(ballot);
             role.follow(Some(from), out);
+            // A former leader's vote for itself prevents the grant below, which would postpone its next canvass.
+            if core.config.canvasses_at_once && core.voter.holder() == Some(core.node()) {
+                core.await_leader(now);
+            }
         }
         if let Role::Follower(follower) = role {
             follower.stop_canvass();

@@ -316,8 +316,8 @@ impl Replica {
             Role::Leader(leader) if leader.ballot == ballot && promised > ballot => {
                 if leader.has_lapsed(now) {
                     // Without a lease it may have a successor, whom a higher ballot would disturb.
+                    core.leave_office(leader.asked_at, now);
                     role.follow(core.leader_hint, out);
-                    core.await_leader(now);
                 } else if leader.leads(from) && core.must_wait(now).is_none() {
                     self.campaign(now, out);
                 }

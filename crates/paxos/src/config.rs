@@ -40,6 +40,8 @@ pub struct Config {
     pub teaches_until_change: bool,
     /// An election after a timeout waits for [`Replica::admit_election`](crate::Replica::admit_election).
     pub queues_elections: bool,
+    /// A leader whose requests for votes go unanswered canvasses as soon as its office ends.
+    pub canvasses_at_once: bool,
     /// The bug that the simulation must find.
     #[cfg(feature = "planted-bugs")]
     pub planted: Option<crate::Planted>,
@@ -64,6 +66,7 @@ impl Config {
             extends_at_once: false,
             teaches_until_change: false,
             queues_elections: false,
+            canvasses_at_once: false,
             #[cfg(feature = "planted-bugs")]
             planted: None,
         }

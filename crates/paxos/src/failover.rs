@@ -1,4 +1,4 @@
-//! Short leases for busy leaders, and early elections after a broken connection (docs/decisions/0097).
+//! Short leases for busy leaders, and early elections after a broken connection or a lost lease (docs/decisions/0097).
 //!
 //! ```text
 //!   last renewal        short lease ends                     full lease would end
@@ -108,6 +108,20 @@ impl Leader {
 }
 
 impl Core {
+    /// Sets the election of a leader that has lost its lease, and has last asked for votes at `asked_at`.
+    ///
+    /// Voters may have granted those requests, or grant them late. They then refuse every other node for a whole lease,
+    /// so this node canvasses first. A canvass changes no promise, and a successor's voters refuse it. Without a recent
+    /// request the process has stood still or rested, and probably has a successor.
+    pub(crate) fn leave_office(&mut self, asked_at: Timestamp, now: Now) {
+        if !self.config.canvasses_at_once || self.gives_way || now.mono.since(asked_at) >= self.config.lease {
+            return self.await_leader(now);
+        }
+        // A campaign that fails releases its votes, so the old lease must be over on every clock before it (I-5).
+        let left = now.tt.map_or(self.config.retry(), |tt| self.own_lease_end.since(tt.earliest()));
+        self.election_at = now.mono + left + Duration::from_millis(1);
+    }
+
     /// See [`Input::Suspect`](crate::Input::Suspect).
     pub(crate) fn suspect(&mut self, node: NodeId, now: Now) {
         // Messages that the node sent before may still arrive, and postpone the election.

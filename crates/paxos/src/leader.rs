@@ -48,7 +48,7 @@ pub(crate) struct Leader {
     /// `office_end` in monotonic time, used while TrueTime is unavailable.
     lease_end_mono: Timestamp,
     renew_at: Timestamp,
-    asked_at: Timestamp,
+    pub(crate) asked_at: Timestamp,
     notify_at: Option<Timestamp>,
     /// Followers hear at once when slots up to this one are chosen.
     awaited: Slot,

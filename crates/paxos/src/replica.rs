@@ -73,8 +73,8 @@ impl Replica {
             && !self.resting
             && leader.is_over(now)
         {
+            core.leave_office(leader.asked_at, now);
             role.follow(None, out);
-            core.await_leader(now);
         }
         match input {
             Input::Tick => self.tick(now, out),

@@ -2,7 +2,7 @@
 
 use meridian_node::Planted;
 use meridian_sim::failover::{
-    lose_leader, lose_quorum, lose_read_leader, lose_system_leader, miss_entries, read_many,
+    lose_leader, lose_quorum, lose_read_leader, lose_system_leader, miss_entries, read_many, stall_followers,
 };
 
 fn assert_found<T: std::fmt::Debug>(outcome: Result<T, String>, says: &str) {
@@ -57,4 +57,9 @@ fn a_read_shard_with_a_full_lease_is_found() {
 #[test]
 fn reads_that_wake_all_leaders_are_found() {
     assert_found(read_many(1, |node| node.plant(Planted::AllReadLeadersWake)), "too many");
+}
+
+#[test]
+fn a_leader_that_sits_out_another_lease_is_found() {
+    assert_found(stall_followers(1, |node| node.plant(Planted::SitOutLease)), "a client waits");
 }

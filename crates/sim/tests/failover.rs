@@ -1,7 +1,8 @@
 //! A node's absence costs what is busy, and its repair what it has missed.
 
 use meridian_sim::failover::{
-    lose_leader, lose_quorum, lose_read_leader, lose_system_leader, miss_entries, read_many,
+    cut_one_way, lose_leader, lose_quorum, lose_read_leader, lose_system_leader, miss_entries, read_many,
+    stall_followers,
 };
 
 #[test]
@@ -37,4 +38,14 @@ fn a_shard_that_is_only_read_fails_over_in_about_a_second() {
 #[test]
 fn reads_keep_a_bounded_number_of_leaders_awake() {
     assert_eq!(read_many(1, |_| ()), Ok(()));
+}
+
+#[test]
+fn writes_return_with_the_quorum() {
+    (1..=10).for_each(|seed| assert_eq!(stall_followers(seed, |_| ()), Ok(()), "seed {seed}"));
+}
+
+#[test]
+fn a_leader_behind_a_one_way_cut_leaves_its_successor_alone() {
+    (1..=10).for_each(|seed| assert_eq!(cut_one_way(seed, |_| ()), Ok(()), "seed {seed}"));
 }

@@ -39,7 +39,7 @@ use crate::disk::readers::Readers;
 use crate::host::Host;
 use crate::node::NodeOptions;
 use crate::peers::Peers;
-use crate::planted::Bugs;
+use crate::planted::{Bugs, Planted};
 use crate::snapshots::Snapshots;
 use crate::turn::Turns;
 use crate::upkeep::Upkeep;
@@ -165,8 +165,10 @@ impl Replicas {
         config.paxos.economize();
         config.paxos.teaches_until_change = true;
         config.paxos.queues_elections = true;
+        config.paxos.canvasses_at_once =
+            self.options.fails_over_quickly && !self.bugs.has(Planted::SitOutLease);
         #[cfg(feature = "planted-bugs")]
-        if let Some(crate::Planted::Shard(bug)) = self.bugs.get() {
+        if let Some(Planted::Shard(bug)) = self.bugs.get() {
             config.planted = Some(*bug);
         }
         let mut replica = Replica::new(config, recovered, self.clock.now());

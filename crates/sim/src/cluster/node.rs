@@ -216,6 +216,7 @@ fn shard_config(group: GroupId, node: NodeId, setup: &Setup, rng: &mut SeededRng
     }
     shard.yields_to_voters = setup.weather.faults.has(super::Fault::Thrift);
     shard.paxos.extends_at_once = setup.weather.faults.has(super::Fault::Disks);
+    shard.paxos.canvasses_at_once = setup.weather.faults.has(super::Fault::Demand);
     shard.log_retain = setup.weather.log_retain;
     #[cfg(feature = "planted-bugs")]
     match setup.planted {

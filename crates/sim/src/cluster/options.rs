@@ -66,7 +66,8 @@ pub enum Fault {
     Misses,
     /// Disks stall, replicas give way and take that back, and durable votes are extended at once.
     Disks,
-    /// Leaders come into demand and leave it, so that their leases are short without writes.
+    /// Leaders come into demand and leave it, so that their leases are short without writes. A leader that loses its
+    /// lease canvasses at once.
     Demand,
 }
 

@@ -12,7 +12,7 @@ use meridian_paxos::MemberKind::{ReadOnly, Voter};
 use meridian_storage::{Family, Reader};
 use meridian_types::{Duration, GroupId, Slot};
 
-pub use self::timers::{lose_read_leader, lose_system_leader, read_many};
+pub use self::timers::{cut_one_way, lose_read_leader, lose_system_leader, read_many, stall_followers};
 use self::world::World;
 
 const GROUP: GroupId = GroupId::new(1);

@@ -68,3 +68,43 @@ pub fn read_many(seed: u64, prepare: impl Fn(&Node)) -> Result<(), String> {
     world.pass(SECOND);
     require(awake(&world) == 1, "the system shard rests")
 }
+
+/// Both followers stand still for a little longer than a lease, and then grant the votes that were asked meanwhile.
+///
+/// # Errors
+/// Writes do not return with the quorum.
+pub fn stall_followers(seed: u64, prepare: impl Fn(&Node)) -> Result<(), String> {
+    let mut world = World::of_servers(seed, 1, &prepare);
+    for _ in 0..200 {
+        world.commit(&[0], GROUP, world.now() + SECOND)?;
+        world.pass(Duration::from_millis(20));
+    }
+    world.stall(&[1, 2], Duration::from_millis(3_300));
+    world.commit(&[0, 1, 2], GROUP, world.now() + SECOND).map(drop)
+}
+
+/// Cuts the links of a leader in one direction, first inwards and then outwards, and heals them once it is replaced.
+///
+/// # Errors
+/// The old leader's canvasses hold up the election of a successor, or unseat it.
+pub fn cut_one_way(seed: u64, prepare: impl Fn(&Node)) -> Result<(), String> {
+    for directions in [[(1, 0), (2, 0)], [(0, 1), (0, 2)]] {
+        let mut world = World::of_servers(seed, 1, &prepare);
+        let ballot = |world: &World| world.node(1).replica_status(GROUP).expect("it is a member").ballot;
+        world.commit(&[0], GROUP, world.now() + SECOND)?;
+        world.cut(&directions);
+        // A deaf leader collects votes until its office ends, and these last for another lease.
+        world.commit(&[1, 2], GROUP, world.now() + Duration::from_secs(8))?;
+        world.pass(SECOND);
+        let successor = ballot(&world);
+        for directions in [directions.as_slice(), &[]] {
+            world.cut(directions);
+            for _ in 0..50 {
+                world.commit(&[1, 2], GROUP, world.now() + SECOND)?;
+                world.pass(Duration::from_millis(100));
+            }
+        }
+        require(ballot(&world) == successor, "the old leader unseats its successor")?;
+    }
+    Ok(())
+}

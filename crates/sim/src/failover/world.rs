@@ -32,6 +32,8 @@ struct Network {
     inboxes: Vec<VecDeque<(usize, PeerMessage)>>,
     /// These hosts reach only each other.
     apart: BTreeSet<usize>,
+    /// Messages from the first host to the second are lost, and neither notices.
+    cut: BTreeSet<(usize, usize)>,
 }
 
 struct Port {
@@ -57,8 +59,10 @@ fn span(group: GroupId) -> Span {
 
 impl Transport for Port {
     fn send(&self, to: NodeId, message: PeerMessage) -> Result<(), SendError> {
-        if self.is_live(to) {
-            lock(&self.network).inboxes[to.get() as usize - 1].push_back((self.host, message));
+        let receiver = to.get() as usize - 1;
+        let is_cut = lock(&self.network).cut.contains(&(self.host, receiver));
+        if !is_cut && self.is_live(to) {
+            lock(&self.network).inboxes[receiver].push_back((self.host, message));
         }
         Ok(())
     }
@@ -195,6 +199,20 @@ impl<'a> World<'a> {
 
     pub(super) fn set_apart(&self, host: usize) {
         lock(&self.network).apart.insert(host);
+    }
+
+    /// Cuts these directions of links, and heals all others.
+    pub(super) fn cut(&self, directions: &[(usize, usize)]) {
+        lock(&self.network).cut = directions.iter().copied().collect();
+    }
+
+    /// Lets time pass while these hosts stand still. Their messages wait for them.
+    pub(super) fn stall(&mut self, hosts: &[usize], time: Duration) {
+        let stalled: Vec<_> = hosts.iter().map(|&host| (host, self.hosts[host].take())).collect();
+        self.pass(time);
+        for (host, process) in stalled {
+            self.hosts[host] = process;
+        }
     }
 
     pub(super) fn node(&self, host: usize) -> &Node {
