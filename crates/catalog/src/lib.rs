@@ -170,7 +170,7 @@ pub use slot::{
 };
 pub use snapshot::{CatalogReads, CatalogSnapshot, Relation, RelationNames, VIRTUAL_SCHEMAS};
 pub use statistics::{ColumnStatistics, GroupStatistics, Stated, StatedColumn, StatedSize, TableStatistics};
-pub use store::{AutonomyScope, DroppedTable, Footprint, Prefetched, SchemaChange};
+pub use store::{Analysis, AutonomyScope, DroppedTable, Footprint, Prefetched, SchemaChange};
 pub use store::{
     CatalogChange, CatalogError, CatalogState, CatalogStore, CatalogVersion, Claims, DEFAULT_DATABASE, Draft,
     ObjectKind, POSTGRES_DATABASE,

@@ -2,15 +2,17 @@
 //! are analyzed.
 //!
 //! Each node adds its counts to those of the others in the store, now and then. The node whose addition makes them enough
-//! analyzes the table, so that one does and the others need not be asked.
+//! analyzes the table, so that one does and the others need not be asked. Within a minute of the last analysis, that
+//! node asks again when the minute is over.
 
 use std::collections::HashMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
 use std::time::Duration;
 
-use meridian_catalog::TableId;
+use meridian_catalog::{Analysis, TableId};
 use meridian_types::ReadMostly;
+use tokio::time::Instant;
 
 use crate::node::Services;
 
@@ -105,6 +107,8 @@ impl Services {
             }
         };
         tokio::pin!(shutdown);
+        // The tables that have changed enough, and when they may be analyzed again. No further write may come.
+        let mut postponed: HashMap<TableId, Instant> = HashMap::new();
         loop {
             tokio::select! {
                 biased;
@@ -121,7 +125,13 @@ impl Services {
                 let rows = snapshot.statistics(table).map_or(0.0, |known| known.rows);
                 FEW.max((rows * PART) as u64)
             };
-            for (id, rows) in self.written.take(few) {
+            let mut tables = self.written.take(few);
+            for (id, at) in &postponed {
+                if *at <= Instant::now() && tables.iter().all(|(written, _)| written != id) {
+                    tables.push((*id, 0));
+                }
+            }
+            for (id, rows) in tables {
                 let services = services.clone();
                 let analyzing =
                     services.pace.threads().spawn(async move { services.analyze_after(id, rows).await });
@@ -130,12 +140,20 @@ impl Services {
                     () = &mut shutdown => return,
                     analyzed = analyzing => analyzed,
                 };
-                if matches!(analyzed, Ok(Ok(true))) {
-                    self.note_upkeep(id.0, meridian_kv_api::Upkeep::AutoAnalyze);
-                    self.learner.note(&self.catalog.latest(), [id]);
-                }
-                if let Ok(Err(error)) = analyzed {
-                    tracing::debug!(%error, table = id.0, "a table was not analyzed");
+                match analyzed {
+                    Ok(Ok(Analysis::DueIn(wait))) => {
+                        postponed.insert(id, Instant::now() + Duration::from(wait));
+                    }
+                    Ok(Ok(Analysis::Due)) => {
+                        postponed.remove(&id);
+                        self.note_upkeep(id.0, meridian_kv_api::Upkeep::AutoAnalyze);
+                        self.learner.note(&self.catalog.latest(), [id]);
+                    }
+                    Ok(Ok(Analysis::NotDue)) | Err(_) => {
+                        postponed.remove(&id);
+                    }
+                    // A postponed table is tried again at the next look.
+                    Ok(Err(error)) => tracing::debug!(%error, table = id.0, "a table was not analyzed"),
                 }
             }
         }

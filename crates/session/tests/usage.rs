@@ -30,3 +30,28 @@ async fn reads_and_writes_are_counted_by_table_and_index() {
     let index = "select idx_scan, idx_tup_read from pg_stat_user_indexes where indexrelname = 't_b'";
     assert_eq!(counted("select 1", index).await, "1 1");
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_load_that_ends_within_a_minute_of_an_analysis_is_analyzed_after_that_minute() {
+    let world = World::new().await;
+    let mut root = world.session().await;
+    run_block(&mut root, "create table t (a int)").await;
+    let loads = async {
+        let mut waits = Vec::new();
+        for count in 1..=2 {
+            run_block(&mut root, "insert into t select generate_series(1, 200)").await;
+            let analyzed = format!(
+                "select 1 from pg_stat_user_tables where relname = 't' and autoanalyze_count = {count}"
+            );
+            let mut seconds = 0;
+            while seconds < 100 && run_block(&mut root, &analyzed).await.ends_with("SELECT 0\n") {
+                tokio::time::sleep(std::time::Duration::from_secs(1)).await;
+                world.kv.advance(meridian_types::Duration::from_secs(1));
+                seconds += 1;
+            }
+            waits.push(seconds);
+        }
+        assert!(waits[0] < 40 && (50..100).contains(&waits[1]), "{waits:?}");
+    };
+    world.factory.services().clone().keep_statistics(loads).await;
+}

@@ -26,6 +26,7 @@
 //!
 //! The caller must publish a new version to the nodes, and must create the job that deletes a dropped table's rows.
 
+mod analysis;
 mod apply;
 mod claims;
 mod codec;
@@ -54,6 +55,7 @@ use meridian_kv_api::{
 use meridian_tuning::tunable;
 use meridian_types::{Key, Span, Timestamp, Version, limits};
 
+pub use analysis::Analysis;
 pub use claims::Claims;
 pub(crate) use codec::{Changes, CodecError, Descriptor, data_type};
 pub use draft::Draft;
@@ -464,25 +466,6 @@ impl CatalogStore {
             }
         }
         Ok(true)
-    }
-
-    /// Adds `written` to the table's count of rows written since the last ANALYZE. If the count exceeds `enough`,
-    /// resets it and returns `true`: the caller must then analyze the table.
-    #[boxed]
-    pub async fn count_changes(
-        txn: &dyn KvTxn,
-        table: TableId,
-        written: u64,
-        enough: u64,
-    ) -> Result<bool, CatalogError> {
-        let key = column_key(table, CHANGES);
-        let known = txn.get(key.encode(), Locking::EXCLUSIVE).await?;
-        let known = known.and_then(|bytes| Some(u64::from_be_bytes(bytes.as_ref().try_into().ok()?)));
-        let sum = known.unwrap_or_default().saturating_add(written);
-        let is_enough = sum > enough;
-        let left = if is_enough { 0 } else { sum };
-        put(txn, key, Bytes::copy_from_slice(&left.to_be_bytes())).await?;
-        Ok(is_enough)
     }
 
     /// A fresh object identifier for a database, schema, table, index or constraint. The counter may start anywhere;

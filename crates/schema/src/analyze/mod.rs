@@ -14,8 +14,8 @@ use std::sync::Arc;
 
 use futures::future::BoxFuture;
 use meridian_catalog::{
-    CatalogChange, CatalogStore, ColumnId, GroupStatistics, Hint, IndexState, Part, Stated, TableDesc,
-    TableId, TableRef, TableStatistics,
+    Analysis, CatalogChange, CatalogStore, ColumnId, GroupStatistics, Hint, IndexState, Part, Stated,
+    TableDesc, TableId, TableRef, TableStatistics,
 };
 use meridian_datum::large::StandIn;
 use meridian_datum::{Datum, Result, SqlError, is_key_type};
@@ -23,7 +23,7 @@ use meridian_exec::for_schema::load_row;
 use meridian_exec::table::{Decoded, IndexReader};
 use meridian_exec::{Statement, sql_error, transact_sql};
 use meridian_kv_api::{Attempts, Locking, ScanRequest};
-use meridian_types::limits;
+use meridian_types::{Gate, limits};
 
 use self::pieces::Spread;
 use self::sample::{Row, Sample};
@@ -114,34 +114,37 @@ impl DdlServices {
         Ok(())
     }
 
-    /// Finds out about a table in which so many rows were written on this node, if those of all nodes are enough. Returns
-    /// whether they were.
+    /// Counts the rows that this node has written to a table. Analyzes the table if that makes it [`Analysis::Due`].
     ///
     /// # Errors
     /// It cannot be read, or not written down.
-    pub fn analyze_after(&self, id: TableId, written: u64) -> BoxFuture<'_, Result<bool>> {
+    pub fn analyze_after(&self, id: TableId, written: u64) -> BoxFuture<'_, Result<Analysis>> {
         Box::pin(async move {
-            let known = {
+            let (known, stores_time) = {
                 let guard = self.catalog.acquire().await.map_err(sql_error)?;
                 let snapshot = guard.snapshot();
                 if snapshot.table(id).is_none() {
-                    return Ok(false);
+                    return Ok(Analysis::NotDue);
                 }
-                snapshot.statistics(id).map_or(0.0, |s| s.rows)
+                (snapshot.statistics(id).map_or(0.0, |s| s.rows), snapshot.has(Gate::Sql6))
             };
             // PostgreSQL's measure: a tenth of the rows, and fifty.
             let enough = 50 + (known / 10.0) as u64;
-            let is_enough = transact_sql(&*self.kv, Attempts::ONCE, |txn| async move {
-                let is_enough =
-                    CatalogStore::count_changes(&*txn, id, written, enough).await.map_err(catalog_error)?;
+            let now = stores_time.then_some(self.kv.now().map_err(sql_error)?.latest());
+            let analysis = transact_sql(&*self.kv, Attempts::ONCE, |txn| async move {
+                let analysis = CatalogStore::count_changes(&*txn, id, written, enough, now)
+                    .await
+                    .map_err(catalog_error)?;
                 txn.commit().await.map_err(sql_error)?;
-                Ok(is_enough)
+                Ok(analysis)
             })
             .await?;
-            if is_enough && let Some(found) = self.explored(id, None).await? {
+            if analysis == Analysis::Due
+                && let Some(found) = self.explored(id, None).await?
+            {
                 self.change(vec![found]).await?;
             }
-            Ok(is_enough)
+            Ok(analysis)
         })
     }
 
