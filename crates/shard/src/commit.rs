@@ -543,9 +543,6 @@ impl Replica {
         let deadline = cx.now.mono + self.config.stall_patience;
         let leader = self.leader_mut();
         let Some(state) = leader.txns.remove(&txn) else { return };
-        if state.has_reads {
-            leader.patience.note_lifetime(cx.now.mono.since(state.begun));
-        }
         leader.wounds.note(txn, &reason);
         leader.fences.retain(|(_, owner)| *owner != txn);
         for (load, id, work) in leader.behind_loads.extract_if(.., |(l, _, w)| *l == txn || w.txn().id == txn)

@@ -24,7 +24,6 @@ use crate::load_files::FileStep;
 use crate::loads::{Hiding, Load};
 use crate::merge::Merging;
 use crate::overlay::{Dependant, Overlay};
-use crate::patience::Patience;
 use crate::quiet::Quieting;
 use crate::recent::Recent;
 use crate::roll_call::RollCall;
@@ -49,9 +48,7 @@ pub(crate) enum Phase {
 pub(crate) struct Txn {
     pub(crate) registration: Registration,
     pub(crate) heir: Option<crate::passing::Heir>,
-    /// When it registered, by the monotonic clock.
-    pub(crate) begun: Timestamp,
-    /// When it registered or last followed its locks.
+    /// When it registered or last followed its locks, by the monotonic clock.
     pub(crate) registered: Timestamp,
     pub(crate) last_heard: Timestamp,
     pub(crate) phase: Phase,
@@ -337,7 +334,7 @@ pub(crate) struct Leader {
     pub(crate) recovery: BTreeMap<TxnId, Timer>,
     pub(crate) quieting: Option<Quieting>,
     /// How long it may hold new transactions back.
-    pub(crate) patience: Patience,
+    pub(crate) hold: meridian_types::Duration,
     pub(crate) roll_call: Option<RollCall>,
     pub(crate) splitting: Option<Splitting>,
     pub(crate) merging: Option<Merging>,
@@ -394,7 +391,7 @@ impl Leader {
             orphans: Vec::new(),
             recovery: BTreeMap::new(),
             quieting: None,
-            patience: Patience::new(),
+            hold: crate::quiet::HOLD,
             roll_call: None,
             splitting: None,
             merging: None,
@@ -453,7 +450,6 @@ impl Leader {
         let fresh = Txn {
             registration: Registration { ballot: self.ballot, number },
             heir: None,
-            begun: mono,
             registered: mono,
             last_heard: mono,
             phase,

@@ -84,7 +84,6 @@ mod overlay;
 mod participant;
 mod passing;
 mod past;
-mod patience;
 mod planted;
 mod purge;
 mod quiet;

@@ -14,16 +14,18 @@
 use meridian_types::{Duration, Span, Timestamp, TxnId};
 
 use crate::leader::{Leader, Phase};
-use crate::patience::Patience;
 use crate::replica::{Replica, Step};
 use crate::{ReadMode, Request, RequestId, ShardError};
+
+/// The longest time for which new transactions are held back. It allows for a commit across continents. A split waits
+/// for transactions that are younger, so it must exceed the age from which a gateway asks where its locks are.
+pub(crate) const HOLD: Duration = Duration::from_millis(750);
 
 /// A request that waits for the quiet moment.
 #[derive(Debug)]
 pub(crate) struct Quieting {
     pub(crate) id: RequestId,
     request: Request,
-    since: Timestamp,
     pub(crate) deadline: Timestamp,
     passes_locks: bool,
 }
@@ -41,8 +43,7 @@ impl Leader {
 
     /// `true` if a split would move locks of a transaction whose gateway may commit without asking where they are.
     fn has_young_losers(&self, request: &Request, now: Timestamp) -> bool {
-        let is_young =
-            |txn: &TxnId| self.txns.get(txn).is_some_and(|t| now.since(t.registered) < self.patience.usual());
+        let is_young = |txn: &TxnId| self.txns.get(txn).is_some_and(|t| now.since(t.registered) < HOLD);
         matches!(request, Request::Split { .. }) && self.losers_of(request).iter().any(is_young)
     }
 
@@ -76,15 +77,11 @@ impl Leader {
 }
 
 impl Replica {
-    /// For the rest of this leadership, holds new transactions back for no longer than `limit`, or than usual. A
-    /// longer wait that is under way ends at its usual time.
+    /// For the rest of this leadership, holds new transactions back for no longer than `limit`, or than usual.
     pub fn limit_quiet_wait(&mut self, limit: Option<Duration>) {
-        let Some(leader) = &mut self.leader else { return };
-        let usual = leader.patience.usual();
-        if let Some(quieting) = &mut leader.quieting {
-            quieting.deadline = quieting.deadline.min(quieting.since + usual);
+        if let Some(leader) = &mut self.leader {
+            leader.hold = limit.unwrap_or(HOLD);
         }
-        leader.patience = Patience::fixed(limit.unwrap_or(usual));
     }
 
     pub(crate) fn when_quiet(
@@ -101,14 +98,11 @@ impl Replica {
         if leader.quieting.is_some() || leader.is_draining() {
             return cx.reply(id, Err(ShardError::Overloaded));
         }
-        let is_long = |txn| {
-            leader.txns.get(&txn).is_some_and(|t| now.since(t.registered) >= leader.patience.long_age(now))
-        };
+        let is_long = |txn| leader.txns.get(&txn).is_some_and(|t| now.since(t.registered) >= leader.hold);
         if !passes_locks && leader.losers_of(&request).into_iter().any(is_long) {
             return cx.reply(id, Err(ShardError::WouldBlock));
         }
-        let hold = if passes_locks { leader.patience.usual() } else { leader.patience.hold(now) };
-        leader.quieting = Some(Quieting { id, request, since: now, deadline: now + hold, passes_locks });
+        leader.quieting = Some(Quieting { id, request, deadline: now + leader.hold, passes_locks });
     }
 
     /// Runs or refuses the waiting request when its time has come.
@@ -133,7 +127,6 @@ impl Replica {
             self.advance_split(cx);
             self.advance_merge(cx);
         } else {
-            leader.patience.note_wait_in_vain(cx.now.mono);
             cx.reply(quieting.id, Err(ShardError::WouldBlock));
         }
         for (id, request, _) in held {

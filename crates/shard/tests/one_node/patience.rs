@@ -80,43 +80,32 @@ fn after_slow_transactions(count: u64) -> (Shard, TxnRef) {
 }
 
 #[test]
-fn a_quiet_split_waits_longer_where_all_transactions_are_slow() {
-    let (mut shard, holder) = after_slow_transactions(50);
+fn slow_transactions_do_not_make_a_quiet_split_wait() {
+    for count in [3, 50] {
+        let (mut shard, _) = after_slow_transactions(count);
+        let split = shard.ask(quiet_split());
+        assert_eq!(shard.answer(split), Err(ShardError::WouldBlock));
+    }
+}
+
+#[test]
+fn among_slow_transactions_a_newcomer_is_held_for_the_usual_time() {
+    let (mut shard, slow) = after_slow_transactions(50);
+    shard.ask(Request::Rollback { id: slow.id });
+    shard.reads(11, "x");
     let split = shard.ask(quiet_split());
     let newcomer = shard.lock(blind(20), LockMode::Exclusive, get("y"));
-    shard.pass(Duration::from_millis(1_500));
-    shard.commit(holder, vec![put("x", "1")]).unwrap();
-    shard.pass(Duration::from_millis(50));
-    assert!(matches!(shard.answer(split), Ok(Response::Split { .. })));
-    assert!(matches!(shard.answer(newcomer), Err(ShardError::WrongShard { .. })));
-}
-
-#[test]
-fn a_few_slow_transactions_do_not_make_a_quiet_split_wait() {
-    let (mut shard, _) = after_slow_transactions(3);
-    let split = shard.ask(quiet_split());
-    assert_eq!(shard.answer(split), Err(ShardError::WouldBlock));
-}
-
-#[test]
-fn a_long_wait_in_vain_is_not_repeated_at_once() {
-    let (mut shard, holder) = after_slow_transactions(50);
-    let split = shard.ask(quiet_split());
-    for _ in 0..5 {
-        shard.ask(Request::Heartbeat { ids: vec![holder.id] });
-        shard.pass(Duration::from_millis(1_020));
-    }
-    assert_eq!(shard.answer(split), Err(ShardError::WouldBlock));
-    let again = shard.ask(quiet_split());
-    assert_eq!(shard.answer(again), Err(ShardError::WouldBlock));
-    shard.commit(holder, vec![put("x", "1")]).unwrap();
-}
-
-#[test]
-fn a_drain_cuts_a_long_wait_short() {
-    let (mut shard, _) = after_slow_transactions(50);
-    let split = shard.ask(quiet_split());
-    shard.replica.limit_quiet_wait(None);
     shard.pass(Duration::from_millis(800));
+    assert_eq!(shard.answer(split), Err(ShardError::WouldBlock));
+    shard.locked(newcomer);
+}
+
+#[test]
+fn a_drain_shortens_the_wait() {
+    let mut shard = Shard::new();
+    shard.reads(10, "x");
+    shard.replica.limit_quiet_wait(Some(Duration::from_millis(200)));
+    let split = shard.ask(quiet_split());
+    shard.pass(Duration::from_millis(250));
     assert_eq!(shard.answer(split), Err(ShardError::WouldBlock));
 }
