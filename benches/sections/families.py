@@ -65,7 +65,7 @@ def configure(cluster: Meridian, *settings: str) -> None:
 @contextlib.contextmanager
 def nine_nodes(port: int) -> Iterator[Meridian]:
     with Meridian(port) as cluster:
-        # A shard splits for its load only if another machine can lead one half.
+        # Each node stands for a machine.
         cluster.variables = {node: {"MERIDIAN_MACHINE": f"machine{node}"} for node in range(NODES)}
         start(cluster, NODES)
         yield cluster
@@ -93,8 +93,8 @@ def running(load: Load) -> Iterator[None]:
 def await_placer(size: Size, cluster: Meridian) -> None:
     """Lets the placer deal out a running load, until the nodes have even work or the time is over; then stops it."""
     url, began = cluster.urls[0], time.monotonic()
-    # Nodes that share their cores never reach the processor load at which the placer begins.
-    configure(cluster, "placement.automatic = on", f"shards.requests_max = {max(20, int(sum(sql(url, WORK)) / 12))}")
+    # Nodes that share their cores are all as full as each other. With this limit, only even work leaves none full.
+    configure(cluster, "placement.automatic = on", f"shards.requests_max = {max(20, int(sum(sql(url, WORK)) / NODES))}")
     even_seconds = 0
     while even_seconds < 10 and time.monotonic() < began + (5 if size.small_warehouses else 45 * size.seconds):
         time.sleep(2)

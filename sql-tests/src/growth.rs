@@ -46,6 +46,8 @@ const DIFFERENCE_MIN: i64 = 64 << 20;
 
 /// Rows that a reader asks for at once, and the looks at what nodes do that are taken together.
 const READ_ROWS: i64 = 64;
+/// The rows a second that fill a node.
+const ROWS_MAX: i64 = 1_000;
 const LOOKS: usize = 10;
 
 const PATIENCE: Duration = Duration::from_secs(600);
@@ -281,30 +283,32 @@ impl Soak {
         self.until("all replicas are equal", is_equal).await;
     }
 
-    /// Waits until no node is a fifth off the mean, nor further than `little`, in what a query gives as `part` by `node_id`. Returns
-    /// the least, the mean and the most.
-    async fn until_even(&mut self, what: &str, parts: &str, little: i64) -> [i64; 3] {
+    /// Waits until `is_even` accepts the least, the mean and the most of what a query gives as `part` by `node_id`, and
+    /// returns these.
+    async fn until_even(&mut self, what: &str, parts: &str, is_even: fn([i64; 3]) -> bool) -> [i64; 3] {
         let sums = format!(
             "SELECT coalesce(sum(part), 0)::bigint FROM meridian.nodes LEFT JOIN ({parts}) AS parts USING (node_id)
              WHERE is_live GROUP BY node_id ORDER BY node_id"
         );
         let (mut looks, mut last) = (Vec::new(), [0; 3]);
-        let is_even = async |soak: &Soak| {
+        let is_reached = async |soak: &Soak| {
             looks.extend(soak.numbers(&sums).await.filter(|look| look.len() == soak.nodes.len()));
             let Some(looks) = looks.last_chunk::<LOOKS>() else { return false };
             let of_node = |node| looks.iter().map(|look: &Vec<i64>| look[node]).sum::<i64>() / LOOKS as i64;
             let nodes: Vec<i64> = (0..soak.nodes.len()).map(of_node).collect();
             let mean = nodes.iter().sum::<i64>() / nodes.len() as i64;
             last = [*nodes.iter().min().unwrap(), mean, *nodes.iter().max().unwrap()];
-            mean > 0 && (mean - last[0]).max(last[2] - mean) <= (mean / 5).max(little)
+            mean > 0 && is_even(last)
         };
-        self.until(what, is_even).await;
+        self.until(what, is_reached).await;
         last
     }
 
     async fn until_bytes_are_even(&mut self) -> [i64; 3] {
         let parts = "SELECT unnest(replicas) AS node_id, bytes AS part FROM meridian.shards";
-        self.until_even("nodes hold about the same", parts, DIFFERENCE_MIN).await
+        let is_even =
+            |[least, mean, most]: [i64; 3]| (mean - least).max(most - mean) <= (mean / 5).max(DIFFERENCE_MIN);
+        self.until_even("nodes hold about the same", parts, is_even).await
     }
 
     /// Under readers at every node.
@@ -312,7 +316,9 @@ impl Soak {
         let reader = |turn| read(Wanderer { clients: self.clients.clone(), turn, connection: None }, batches);
         let _readers: JoinSet<()> = (0..self.nodes.len()).map(reader).collect();
         let parts = "SELECT leader AS node_id, reads + writes AS part FROM meridian.hot_ranges";
-        self.until_even("nodes do about the same", parts, 0).await
+        // The limit stands for a share of 85 %, and work goes to a node with 30 points less.
+        let is_even = |[least, _, most]: [i64; 3]| most <= ROWS_MAX || least * 85 > ROWS_MAX * 55;
+        self.until_even("no node is full while another has capacity to spare", parts, is_even).await
     }
 }
 
@@ -367,7 +373,7 @@ pub async fn run(megabytes: i64, mishaps: &[Mishap], seed: u64) -> Grown {
     let (mut wrong, codes) = watched.finish("growth").await;
     let bytes = soak.until_bytes_are_even().await.map(|bytes| bytes >> 20);
     if megabytes >= EVEN_WORK_FROM {
-        client.batch_execute("SET CLUSTER SETTING shards.requests_max = 1000").await.unwrap();
+        client.batch_execute(&format!("SET CLUSTER SETTING shards.requests_max = {ROWS_MAX}")).await.unwrap();
         let (at, work) = (begun.elapsed(), soak.until_work_is_even(batches).await);
         println!(
             "{at:.0?}: readers; after {:.0?} nodes lead for so many rows a second: {work:?}",

@@ -53,6 +53,8 @@ pub struct NodeLoad {
     pub free: u64,
     /// All bytes of its disk.
     pub total: u64,
+    /// The used share of its scarcest resource, in per cent. Nodes of version 5 report none.
+    pub share: Option<u64>,
     /// Its replicas.
     pub replicas: Vec<ReplicaStatus>,
 }

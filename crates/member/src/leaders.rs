@@ -2,8 +2,7 @@
 //!
 //! - Leaders follow their clients: a shard that another node asks for nearly alone is given to that
 //!   node, while the cluster setting `leaders.follow_clients` is on. Rows that are at home in a region are led there.
-//! - A hot shard of an overloaded node is split at the key that halves it, if another machine can
-//!   lead a half, or threads wait for its lock. Otherwise that would make transactions longer and nothing quicker.
+//! - A shard splits at the key that halves its load if threads wait for its lock. All other load is the placer's matter.
 //! - Shards of GLOBAL tables close timestamps ahead (`global.rs`). The gateway learns which replicas here are current.
 
 use std::sync::Arc;
@@ -11,8 +10,8 @@ use std::time::Duration;
 
 use meridian_catalog::CatalogCache;
 use meridian_kv::{ClusterAdmin, Gateway, NodeAdmin, Urgency};
-use meridian_kv_api::{Cluster, Kv, KvError};
-use meridian_node::{LoadLimit, Node, Remedy};
+use meridian_kv_api::{Kv, KvError};
+use meridian_node::{Node, Remedy};
 use meridian_rpc::ShardClient;
 use meridian_session::ClusterSettings;
 use meridian_types::{GroupId, NodeId};
@@ -48,11 +47,8 @@ impl Leading {
             let policies = Policies::new(&self.catalog.latest());
             global.look(&self.node, &policies, ahead);
             self.gateway.probe_own_replicas(own_replicas(&self.node, &policies)).await;
-            let limit = LoadLimit {
-                rows: self.settings.shard_requests_max(),
-                heeds_resources: !self.settings.limits_requests(),
-            };
-            for (group, remedy) in self.node.look_at_load(limit) {
+            let rows_max = self.settings.limits_requests().then(|| self.settings.shard_requests_max());
+            for (group, remedy) in self.node.look_at_load(rows_max) {
                 if let Err(error) = self.ease(group, remedy).await {
                     tracing::debug!(group = group.get(), %error, "a busy shard stays as it is");
                 }
@@ -62,15 +58,9 @@ impl Leading {
 
     async fn ease(&self, group: GroupId, remedy: Remedy) -> Result<(), KvError> {
         match remedy {
-            Remedy::Split { at, is_contended } => {
-                if is_contended || self.has_another_machine().await? {
-                    self.cluster.split_near(at, Urgency::Optional).await?;
-                    tracing::info!(
-                        group = group.get(),
-                        is_contended,
-                        "a shard was asked for too much and was split"
-                    );
-                }
+            Remedy::Split(at) => {
+                self.cluster.split_near(at, Urgency::Optional).await?;
+                tracing::info!(group = group.get(), "threads have queued for a shard, and it was split");
             }
             Remedy::LeadFrom(to) => {
                 if self.settings.leaders_follow_clients() && self.may_lead(group, to).await? {
@@ -92,12 +82,5 @@ impl Leading {
         let Some(Found::One(policy)) = shard.map(|d| policies.look(&d.span)) else { return Ok(false) };
         let Some(home) = &policy.home else { return Ok(true) };
         Ok(self.nodes.places().await?.iter().any(|info| info.node == to && info.region == *home))
-    }
-
-    /// Whether a node on another machine lives.
-    async fn has_another_machine(&self) -> Result<bool, KvError> {
-        let reports = self.nodes.places().await?;
-        let here = reports.iter().find(|r| r.node == self.cluster.local_node()).map(|r| r.machine.clone());
-        Ok(reports.iter().any(|r| Some(&r.machine) != here.as_ref() && self.node.is_live(r.node)))
     }
 }

@@ -21,7 +21,9 @@ use meridian_kv::{AddedReplicas, ClusterAdmin, Gateway, NodeAdmin, NodeReport, R
 use meridian_kv_api::{Cluster as _, Kv, KvError, MoveInfo, ReplicaChange};
 use meridian_node::Node;
 use meridian_paxos::MemberKind;
-use meridian_placement::{Away, Cluster, Move, NodeState, NodeView, Nodes, Place, Policy, ShardView, Why};
+use meridian_placement::{
+    Away, Cluster, Eased, Move, NodeState, NodeView, Nodes, Place, Policy, ShardView, Strain, Why,
+};
 use meridian_session::ClusterSettings;
 use meridian_shard::{ShardDescriptor, ShardWork};
 use meridian_types::{GroupId, Key, NodeId, Span, Timestamp};
@@ -132,7 +134,7 @@ struct Placer {
     suspended: BTreeMap<NodeId, Timestamp>,
     /// The number of nodes and the catalog's version at the last look.
     surroundings: (usize, u64),
-    /// The last look has split shards or moved leaders.
+    /// The last look has moved leaders, or a change for work is being measured.
     is_sharing: bool,
     /// The generation of each shard, and since when it has had it.
     generations: BTreeMap<GroupId, (u64, Timestamp)>,
@@ -191,8 +193,10 @@ impl Placer {
     }
 }
 
-fn is_overloaded(report: &NodeReport) -> bool {
-    report.load.iter().flat_map(|load| &load.replicas).any(|replica| replica.work.is_overloaded)
+fn strain(report: &NodeReport) -> Option<(NodeId, Strain)> {
+    let load = report.load.as_ref()?;
+    let is_overloaded = load.replicas.iter().any(|replica| replica.work.is_overloaded);
+    Some((report.node, Strain { share: load.share, is_overloaded }))
 }
 
 impl Placing {
@@ -241,10 +245,8 @@ impl Placing {
         let reports = self.nodes.reports().await?;
         self.note_nodes(placer, &reports, &self.cluster.leaving().await?, now);
         self.note_shards(placer, &reports, now).await?;
-        placer.known.survey(
-            reports.iter().filter(|report| is_overloaded(report)).map(|report| report.node).collect(),
-            now,
-        );
+        let divisible = placer.halves.keys().copied().collect();
+        placer.known.survey(reports.iter().filter_map(strain).collect(), divisible, now);
         let is_away = |step: &Move| step.to.is_some_and(|to| placer.known.state(to) != NodeState::Live);
         for (step, stop) in placer.stops.values().filter(|(step, _)| is_away(step)) {
             tracing::info!(group = step.group.get(), "a replica's new node is away: the move ends");
@@ -257,11 +259,8 @@ impl Placing {
                 self.resume(placer, unfinished).await;
             }
         }
-        let coarse = placer.known.too_coarse().into_iter();
-        let splits: Vec<_> =
-            coarse.filter_map(|group| placer.halves.remove_entry(&group)).take(SPLITS_MAX).collect();
-        splits.iter().for_each(|(group, _)| placer.known.hold(*group, now));
-        let mut hand_overs = placer.known.hand_overs(now);
+        let mut hand_overs = placer.known.hand_overs();
+        let eased = placer.known.ease();
         // The operators' choices are read only when they matter.
         if hand_overs.is_empty() && !placer.known.even_idle_leaders(&BTreeMap::new()).is_empty() {
             hand_overs = placer.known.even_idle_leaders(&self.cluster.chosen_leaders().await?);
@@ -285,12 +284,25 @@ impl Placing {
         }
         let is_mending = placer.stops.values().any(|(step, _)| step.why == Why::Lost);
         self.mending.note(if is_mending { placer.known.broken() as u64 } else { 0 });
-        placer.is_sharing = !splits.is_empty() || !hand_overs.is_empty();
+        placer.is_sharing = placer.known.is_measuring() || !hand_overs.is_empty();
         placer.is_calm = !placer.is_sharing
             && placer.stops.is_empty()
             && placer.chores.is_empty()
             && reports.iter().all(|report| report.load.is_some());
-        for (group, at) in splits {
+        self.ease(placer, eased, now).await;
+        for (group, to) in hand_overs {
+            match self.cluster.lead_from(group, to).await {
+                Ok(()) => tracing::info!(group = group.get(), to = to.get(), "leadership was moved"),
+                Err(error) => tracing::debug!(group = group.get(), to = to.get(), %error, "leadership stays"),
+            }
+        }
+        Ok(())
+    }
+
+    /// Carries out the splits and hand-overs that relieve overloaded nodes.
+    async fn ease(&self, placer: &mut Placer, eased: Eased, now: Timestamp) {
+        for group in eased.splits {
+            let Some(at) = placer.halves.remove(&group) else { continue };
             if let Err(error) = self.cluster.split_near(at, Urgency::Optional).await {
                 tracing::debug!(group = group.get(), %error, "a busy shard is not split yet");
                 continue;
@@ -301,13 +313,14 @@ impl Placing {
                 .entry(group)
                 .and_modify(|work| (work.micros, work.valid_from) = (work.micros / 2, now + MEASURED_AFTER));
         }
-        for (group, to) in hand_overs {
+        for (group, to) in eased.hand_overs {
             match self.cluster.lead_from(group, to).await {
-                Ok(()) => tracing::info!(group = group.get(), to = to.get(), "leadership was moved"),
+                Ok(()) => {
+                    tracing::info!(group = group.get(), to = to.get(), "leadership left an overloaded node")
+                }
                 Err(error) => tracing::debug!(group = group.get(), to = to.get(), %error, "leadership stays"),
             }
         }
-        Ok(())
     }
 
     fn note_nodes(

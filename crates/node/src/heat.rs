@@ -26,11 +26,11 @@ const SAMPLES_MIN: usize = 64;
 /// Written keys of one index that tell whether they rise. The indexes of a table share the samples.
 const WRITTEN_MIN: usize = 24;
 
-/// So many looks in a row must show a shard hot before it is split.
+/// So many looks in a row must find a shard's lock busy before it is split.
 pub(crate) const LOOKS: u32 = 5;
 
 /// Less in a second has no shape worth a look at the samples.
-const BUSY: u64 = 100;
+pub(crate) const BUSY: u64 = 100;
 
 /// Microseconds of a leader's processor time, from profiles. Only their ratios matter. A clock around a step would miss
 /// the larger part, which is spent in the kernel, the log and the engine for many shards at once.
@@ -69,12 +69,8 @@ impl Scanned {
 pub enum Remedy {
     /// The node of another voter sends nearly all requests.
     LeadFrom(NodeId),
-    /// The shard has been hot for some seconds, and this key halves its load.
-    Split {
-        at: Key,
-        /// Threads wait for the replica's lock, so the split helps even on one machine.
-        is_contended: bool,
-    },
+    /// Threads have waited for the replica's lock for some seconds, and this key halves its load.
+    Split(Key),
 }
 
 /// What a leader knows of its load.
@@ -91,7 +87,7 @@ pub(crate) struct Heat {
     cost: Cost,
     /// The first and last written keys of sampled commits.
     extents: VecDeque<(Key, Key)>,
-    /// The last look has found the node short of processor time.
+    /// The last look has found the node overloaded.
     pub(crate) is_overloaded: bool,
     requests: u64,
     /// Microseconds of the requests since the last sample.
@@ -100,8 +96,6 @@ pub(crate) struct Heat {
     /// The same of the writes alone, among which reads cannot hide a rise.
     write_requests: u64,
     written: VecDeque<Key>,
-    /// Looks in a row that were above the limit.
-    hot: u32,
     /// Looks in a row that found the replica's lock busy.
     pub(crate) contended: u32,
 }
@@ -233,17 +227,6 @@ impl Heat {
     /// True if the last look has found a load worth watching.
     pub(crate) fn is_warm(&self) -> bool {
         self.rates.0 + self.rates.1 >= BUSY
-    }
-
-    /// Whether the shard has been asked for more than `most` rows a second for some seconds. To be called after each look.
-    pub(crate) fn is_hot(&mut self, most: u64) -> bool {
-        self.hot = if self.rates.0 + self.rates.1 > most { self.hot + 1 } else { 0 };
-        if self.hot < LOOKS {
-            return false;
-        }
-        // What comes of it takes as long to show.
-        self.hot = 0;
-        true
     }
 
     /// The load, and how it lies in the index that has most of it. Rising writes come first, since no split eases them.
@@ -454,15 +437,12 @@ mod tests {
     }
 
     #[test]
-    fn rates_are_those_of_the_last_second_and_heat_has_to_last() {
+    fn rates_are_those_of_the_last_second() {
         let mut heat = heat(mixed(100, 1_000));
         heat.look(Timestamp::from_nanos(500_000_000));
         let work = heat.work(&user_span(), true);
         assert_eq!((work.reads, work.writes), (3_200, 0));
         assert!(matches!(work.shape, Some(LoadShape::Spread(_))));
-        let looks: Vec<bool> = (0..6).map(|_| heat.is_hot(3_000)).collect();
-        assert_eq!(looks, [false, false, false, false, true, false]);
-        assert!(!heat.is_hot(4_000));
         heat.look(Timestamp::from_nanos(1_500_000_000));
         assert_eq!(heat.work(&user_span(), true), ShardWork { is_shared: true, ..ShardWork::default() });
     }

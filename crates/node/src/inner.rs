@@ -6,6 +6,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use meridian_shard::Input;
 use meridian_storage::StorageError;
 use meridian_types::NodeId;
+use parking_lot::Mutex;
 
 use crate::background::Hurry;
 use crate::clock::NodeClock;
@@ -13,6 +14,7 @@ use crate::copies::Copies;
 use crate::counters::Counters;
 use crate::disk::Disk;
 use crate::driver::Driver;
+use crate::load::Load;
 use crate::node::NodeOptions;
 use crate::peers::Peers;
 use crate::planted::Bugs;
@@ -40,6 +42,7 @@ pub(crate) struct Inner {
     pub(crate) counters: Arc<Counters>,
     pub(crate) planted: Bugs,
     pub(crate) stopped: AtomicBool,
+    pub(crate) load: Mutex<Load>,
     pub(crate) load_looks: AtomicU64,
     pub(crate) size_looks: AtomicU64,
 }
@@ -83,6 +86,7 @@ impl Inner {
             copies,
             counters,
             stopped: AtomicBool::new(false),
+            load: Mutex::default(),
             load_looks: AtomicU64::new(0),
             size_looks: AtomicU64::new(0),
         })

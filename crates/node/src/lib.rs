@@ -73,7 +73,6 @@ pub use disk::{odd_rows, shift};
 pub use driver::{DiskOp, Driver, Worker};
 pub use heat::Remedy;
 pub use housekeeping::CLOSE_AHEAD_INTERVAL;
-pub use load::LoadLimit;
 pub use local::{LocalNetwork, LocalTransport};
 pub use meridian_kernel::{give_way, give_way_as};
 pub use meridian_truetime::{Source, SourceSet};

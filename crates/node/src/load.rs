@@ -1,30 +1,52 @@
-//! Whether a node is overloaded, and what would ease its leaders (docs/decisions/0099).
+//! How full a node is, and what would ease its leaders (docs/decisions/0099).
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeSet, VecDeque};
 
 use meridian_paxos::MemberKind;
 use meridian_types::{GroupId, Timestamp};
 
-use crate::heat::{LOOKS, Remedy};
+use crate::heat::{BUSY, LOOKS, Remedy};
 use crate::node::Node;
 use crate::planted::Planted;
 use crate::replicas::cell::{Core, Phase};
 
-/// Per cent of the scarcest resource. Queues grow quickly above this, and moving a shard takes resources too.
-const SHARE_MAX: u64 = 60;
+/// A node is full above this share of its scarcest resource, in per cent.
+const FULL: u64 = 85;
+/// A disk is full when requests queue for it in this share of the time. Queues come and go even at its limit.
+const DISK_FULL: u64 = 60;
+/// A share is the mean of so many looks, so that a burst moves no work.
+const WINDOW: usize = 10;
 
-/// The load above which a node is overloaded.
-#[derive(Clone, Copy, Debug)]
-pub struct LoadLimit {
-    /// The rows that its leaders read and write in a second. A shard is hot above the same number.
-    pub rows: u64,
-    /// The node must also be short of a resource: its processors, one of its threads, or its disk.
-    pub heeds_resources: bool,
+/// A node's load at its last looks.
+#[derive(Debug, Default)]
+pub(crate) struct Load {
+    /// The leaders' rows in a second, and the used share of the scarcest resource. The newest come first.
+    looks: VecDeque<(u64, u64)>,
+    share: u64,
+}
+
+impl Load {
+    /// Adds a look, and returns `true` if the node is overloaded. With `rows_max`, rows stand for all resources.
+    fn look(&mut self, rows: u64, used: u64, rows_max: Option<u64>) -> bool {
+        self.looks.push_front((rows, used.min(100)));
+        self.looks.truncate(WINDOW);
+        let rows = self.looks.iter().map(|look| look.0).sum::<u64>() / WINDOW as u64;
+        let used = self.looks.iter().map(|look| look.1).sum::<u64>() / WINDOW as u64;
+        self.share = rows_max.map_or(used, |most| (rows * FULL).div_ceil(most.max(1)).min(100));
+        // A node that is busy with other things gains nothing by shedding idle leaders.
+        self.share > FULL && (rows_max.is_some() || rows >= BUSY)
+    }
 }
 
 impl Node {
+    /// The used share of this node's scarcest resource over the last ten seconds, from 0 to 100.
+    pub fn load_share(&self) -> u64 {
+        self.inner.load.lock().share
+    }
+
     /// Measures the load of the leaders here, and says what would ease it. To be called about once a second.
-    pub fn look_at_load(&self, limit: LoadLimit) -> Vec<(GroupId, Remedy)> {
+    /// If `rows_max` is given, the node is full when its leaders serve more rows a second, whatever its resources.
+    pub fn look_at_load(&self, rows_max: Option<u64>) -> Vec<(GroupId, Remedy)> {
         let (inner, now) = (&self.inner, self.inner.clock.mono());
         let leaders = inner.replicas.cells().leaders_in_turn(&inner.load_looks);
         let (mut warm, mut rows) = (BTreeSet::new(), 0);
@@ -36,33 +58,58 @@ impl Node {
             rows += heat.rows();
         }
         inner.replicas.cells().set_warm(warm);
-        let disk_share = inner.disk.saturation();
-        let is_short = || inner.driver.processor_share().max(disk_share) > SHARE_MAX;
-        let is_overloaded = (rows > limit.rows && (!limit.heeds_resources || is_short()))
-            || inner.planted.has(Planted::AlwaysOverloaded);
+        let used = inner.driver.processor_share().max(inner.disk.saturation() * FULL / DISK_FULL);
+        let rows_max = if inner.planted.has(Planted::AlwaysOverloaded) { Some(BUSY) } else { rows_max };
+        let is_overloaded = inner.load.lock().look(rows, used, rows_max);
         let remedies = leaders.iter().filter_map(|cell| {
             let core = &mut *cell.core.lock();
             core.heat.is_overloaded = is_overloaded;
-            Some((cell.group, self.remedy(core, if is_overloaded { limit.rows } else { u64::MAX }, now)?))
+            Some((cell.group, self.remedy(core, now)?))
         });
         remedies.collect()
     }
 
-    fn remedy(&self, core: &mut Core, rows_max: u64, now: Timestamp) -> Option<Remedy> {
+    fn remedy(&self, core: &mut Core, now: Timestamp) -> Option<Remedy> {
         let is_busy = core.traffic.look(self.inner.options.window_reads_min);
         core.heat.contended = if is_busy { core.heat.contended % LOOKS + 1 } else { 0 };
-        let (is_hot, is_contended) = (core.heat.is_hot(rows_max), core.heat.contended == LOOKS);
+        let is_contended = core.heat.contended == LOOKS;
         let wanted = core.demand.look(self.inner.node, now);
         // A load would not outlive a split or a hand-over.
-        if !(is_hot || is_contended || wanted.is_some())
-            || core.phase != Phase::Serving
-            || core.replica.has_loads()
-        {
+        if !(is_contended || wanted.is_some()) || core.phase != Phase::Serving || core.replica.has_loads() {
             return None;
         }
         let shard = core.replica.descriptor();
-        let at = if is_hot || is_contended { core.heat.split_point(&shard.span) } else { None };
+        let at = if is_contended { core.heat.split_point(&shard.span) } else { None };
         let voter = wanted.filter(|to| shard.replicas.contains(&(*to, MemberKind::Voter)));
-        at.map(|at| Remedy::Split { at, is_contended }).or(voter.map(Remedy::LeadFrom))
+        at.map(Remedy::Split).or(voter.map(Remedy::LeadFrom))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The share and the verdict after so many equal looks.
+    fn after(looks: usize, rows: u64, used: u64, rows_max: Option<u64>) -> (u64, bool) {
+        let (mut load, mut is_overloaded) = (Load::default(), false);
+        for _ in 0..looks {
+            is_overloaded = load.look(rows, used, rows_max);
+        }
+        (load.share, is_overloaded)
+    }
+
+    #[test]
+    fn a_full_resource_overloads_a_node_if_it_lasts_and_leaders_have_work() {
+        assert_eq!(after(20, 200, 86, None), (86, true));
+        assert_eq!(after(20, 90_000, 85, None), (85, false));
+        assert_eq!(after(5, 200, 100, None), (50, false));
+        assert_eq!(after(20, 5, 100, None), (100, false));
+    }
+
+    #[test]
+    fn a_limit_of_rows_replaces_the_resources() {
+        assert_eq!(after(20, 20, 100, Some(20)), (85, false));
+        assert_eq!(after(20, 5_001, 0, Some(5_000)), (86, true));
+        assert_eq!(after(20, 5_000, 0, Some(20)), (100, true));
     }
 }

@@ -277,13 +277,14 @@ impl Driver for Threads {
     }
 
     fn processor_share(&self) -> u64 {
-        // Without the kernel's counters, rows alone decide whether the node is overloaded.
-        let Some(now) = ProcessorTimes::read() else { return 100 };
-        // A quota can change while the process runs.
-        let quota = meridian_kernel::cgroups::processor_quota().unwrap_or(u64::MAX);
-        let quota = quota.min(1_000 * self.cores() as u64) as u32;
-        let earlier = self.processor_times.lock().replace(now);
-        let of_all = earlier.map_or(0, |earlier| now.share_since(&earlier, quota));
+        // Without the kernel's counters, only the workers are measured.
+        let of_all = ProcessorTimes::read().map_or(0, |now| {
+            // A quota can change while the process runs.
+            let quota = meridian_kernel::cgroups::processor_quota().unwrap_or(u64::MAX);
+            let quota = quota.min(1_000 * self.cores() as u64) as u32;
+            let earlier = self.processor_times.lock().replace(now);
+            earlier.map_or(0, |earlier| now.share_since(&earlier, quota))
+        });
         self.worker_clocks.lock().iter_mut().map(ThreadClock::share).fold(of_all, u64::max)
     }
 

@@ -59,8 +59,6 @@ pub struct Cluster {
     pub(crate) led_abroad: BTreeSet<GroupId>,
     /// Shards that are asked for anything.
     pub(crate) busy: BTreeSet<GroupId>,
-    /// Until when leadership stays where it has gone for the sake of work.
-    pub(crate) led_until: BTreeMap<GroupId, Timestamp>,
     /// Moves that are under way.
     pub(crate) moving: BTreeMap<GroupId, Move>,
     /// The same by the node that led when they began, and by the node that they go to.
@@ -167,10 +165,7 @@ impl Cluster {
     /// The next move, if any is worth it.
     pub fn next(&self, now: Timestamp) -> Option<Move> {
         let repair = self.mend().or_else(|| self.recount()).or_else(|| self.spread_out());
-        repair
-            .or_else(|| self.serve_regions())
-            .or_else(|| self.share_work(now))
-            .or_else(|| self.even_out(now))
+        repair.or_else(|| self.serve_regions()).or_else(|| self.share_work()).or_else(|| self.even_out(now))
     }
 
     /// True if a shard's leader and a replica's new node both have time for another copy.
@@ -215,6 +210,7 @@ impl Cluster {
             assert!(may_take, "a replica of group {group} can't move to node {to}");
         }
         assert!(self.living_quorum(group).is_some(), "group {group} has no quorum to move by");
+        self.note_move(step);
         self.take_up(step);
     }
 
@@ -251,9 +247,6 @@ impl Cluster {
         let Some(step) = self.moving.remove(&group) else { return };
         self.sending.retain(|(_, sent)| *sent != group);
         self.taking.remove(&(step.to, group));
-        if step.why == Why::Busy {
-            self.led_until.insert(group, rests_until + crate::work::STAY);
-        }
         if let Some(to) = step.to {
             self.reweigh(to, |node| node.coming = node.coming.saturating_sub(step.bytes));
         }

@@ -13,11 +13,11 @@
 //! 6. a disk is nearly full,
 //! 7. a node holds a tenth more than its share of the cluster's bytes, of its region's or of its zone's.
 //!
-//! In a busy cluster, moves for work (`work.rs`) come before the last two. A node sends and takes two copies at a time.
+//! Moves for work (`work.rs`) come before the last two. A node sends and takes two copies at a time.
 //!
 //! All but the first wait while a large transaction writes to the shard.
 //!
-//! Leaders go home, or to nodes that do less, apart from that ([`Cluster::hand_overs`]): that moves no data.
+//! Leaders go home ([`Cluster::hand_overs`]) and leave overloaded nodes ([`Cluster::ease`]) apart from that: that moves no data.
 //!
 //! There is no clock, no network and no randomness in here, and no plan is kept: each move is decided on the newest reports,
 //! and the caller, which carries moves out, says when one begins and ends. Invariants, asserted by [`Cluster::begin`]:
@@ -35,6 +35,8 @@ mod count;
 mod even;
 mod first;
 mod idle;
+#[cfg(any(test, feature = "planted-bugs"))]
+pub mod load_trial;
 mod mend;
 mod planted;
 mod policy;
@@ -51,6 +53,7 @@ pub use first::Nodes;
 #[cfg(feature = "planted-bugs")]
 pub use planted::Planted;
 pub use view::{Away, Move, NodeState, NodeView, Place, Policy, ShardView, Votes, Why};
+pub use work::{Eased, Strain};
 
 #[cfg(test)]
 mod lookups;

@@ -17,6 +17,8 @@ pub enum Planted {
     GiveAll,
     /// Voters are counted only where a policy names their number.
     CountNamedOnly,
+    /// Work goes to a node that has no capacity to spare.
+    FullNodeTakesWork,
 }
 
 impl Cluster {

@@ -1,7 +1,7 @@
 //! Obeying policies: voters and leaders in the regions that a policy names, and a replica in each region that reads.
 
 use meridian_paxos::MemberKind;
-use meridian_types::{GroupId, NodeId, Timestamp};
+use meridian_types::{GroupId, NodeId};
 
 use crate::cluster::Cluster;
 use crate::planted::Planted;
@@ -105,25 +105,8 @@ impl Cluster {
         home.zip(shard.leader).is_some_and(|(home, leader)| self.region(leader) != home)
     }
 
-    /// Shards that had better be led by another node: from other regions they go home, and from a node that does more than
-    /// others to one that does less.
-    pub fn hand_overs(&mut self, now: Timestamp) -> Vec<(GroupId, NodeId)> {
-        let home = self.go_home();
-        if !home.is_empty() {
-            return home;
-        }
-        let mut eased = Vec::new();
-        while eased.len() < HAND_OVERS_MAX
-            && let Some((group, to)) = self.ease(now)
-        {
-            self.note_eased(group, to, now);
-            eased.push((group, to));
-        }
-        eased
-    }
-
     /// Shards that are led from other regions than their homes, each with a voter at home that can lead it.
-    fn go_home(&self) -> Vec<(GroupId, NodeId)> {
+    pub fn hand_overs(&self) -> Vec<(GroupId, NodeId)> {
         let successor = |shard: &ShardView| {
             let home = shard.policy.home.as_deref()?;
             let can_lead = |node: &NodeId| {

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use meridian_paxos::MemberKind;
 use meridian_types::{Duration, GroupId, NodeId, Timestamp};
 
-use crate::{Away, Cluster, Move, NodeState, NodeView, Place, Policy, ShardView, Votes, trial};
+use crate::{Away, Cluster, Move, NodeState, NodeView, Place, Policy, ShardView, Strain, Votes, trial};
 
 const GIB: u64 = 1 << 30;
 
@@ -243,13 +243,13 @@ fn only_repairs_disturb_a_load() {
     let lost = WORLD.replace("eu/e3/m3 live", "eu/e3/m3 lost");
     assert_eq!(next(&format!("{lost}\n shard 1 1 1 2 3 loading=on")), "1: 3 -> 4, Lost");
     let abroad = format!("{WORLD}\n shard 1 1 4 5 3 home=eu loading=on");
-    assert_eq!(cluster(&abroad).hand_overs(Timestamp::from_nanos(1)), []);
+    assert_eq!(cluster(&abroad).hand_overs(), []);
 }
 
 #[test]
 fn leaders_go_home_to_a_voter() {
     let world = |shard: &str| {
-        let steps = cluster(&format!("{WORLD}\n shard 1 1 {shard}")).hand_overs(Timestamp::from_nanos(1));
+        let steps = cluster(&format!("{WORLD}\n shard 1 1 {shard}")).hand_overs();
         steps.into_iter().map(|(group, to)| format!("{group}: {to}")).collect::<Vec<_>>().join(" ")
     };
     assert_eq!(world("4 5 3 home=eu"), "1: 3");
@@ -260,43 +260,34 @@ fn leaders_go_home_to_a_voter() {
 }
 
 #[test]
-fn what_several_nodes_ask_for_is_led_where_least_is_done() {
+fn an_overloaded_node_hands_a_shard_to_a_voter_with_capacity_to_spare() {
     let nodes = "
         node 1 a//m1 live 50
         node 2 a//m2 live 50
         node 3 a//m1 live 50";
-    let eased = |shards: &str| {
+    let eased = |shares: [u64; 3], shards: &str| {
         let mut cluster = cluster(&format!("{nodes}\n{shards}"));
-        let later = Timestamp::from_nanos(10_000_000_000);
-        for now in [Timestamp::ZERO, later] {
-            cluster.survey(shards.contains("work=900").then_some(NodeId::new(1)).into_iter().collect(), now);
-        }
-        let steps = cluster.hand_overs(later);
-        assert_eq!(cluster.hand_overs(later.next()).first(), None, "it stays for a while");
+        let strain = |share: u64| Strain { share: Some(share), is_overloaded: share > 85 };
+        let strains = (1..).map(NodeId::new).zip(shares.map(strain)).collect();
+        cluster.survey(strains, BTreeSet::new(), Timestamp::from_nanos(1));
+        let steps = cluster.ease().hand_overs;
+        assert_eq!(cluster.ease().hand_overs, [], "the nodes measure again first");
         steps.first().map_or("nothing".to_owned(), |(group, to)| format!("{group}: {to}"))
     };
+    let two = "shard 1 1 1 2 3 work=9001 \n shard 2 1 1 2 3 work=5000";
+    assert_eq!(eased([90, 60, 0], two), "2: 2", "node 3 is no other machine");
+    assert_eq!(eased([90, 61, 0], two), "nothing", "the gap is too small");
+    assert_eq!(eased([85, 0, 0], two), "nothing", "no node is overloaded");
+    assert_eq!(eased([90, 0, 0], &two.replace("5000", "5001")), "nothing", "its clients are here");
+    assert_eq!(eased([90, 0, 0], "shard 1 1 1 2 3 work=9000"), "nothing", "it would only be the other one's");
+    let three = "shard 1 1 1 2 3 work=9000 \n shard 2 1 2 1 3 work=4000 \n shard 3 1 2 1 3 work=4001";
     assert_eq!(
-        eased("shard 1 1 1 2 3 work=9001 \n shard 2 1 1 2 3 work=5000"),
-        "2: 2",
-        "node 3 is no other machine"
-    );
-    assert_eq!(
-        eased("shard 1 1 1 2 3 work=9001 \n shard 2 1 1 2 3 work=5001"),
-        "nothing",
-        "its clients are here"
-    );
-    assert_eq!(eased("shard 1 1 1 2 3 work=9000"), "nothing", "it would only be the other one's");
-    assert_eq!(
-        eased("shard 1 1 1 2 3 work=600 \n shard 2 1 1 2 3 work=300"),
-        "nothing",
-        "no node is overloaded"
-    );
-    assert_eq!(eased("shard 1 1 1 2 3 work=9000 \n shard 2 1 2 1 3 work=8000"), "nothing", "even enough");
-    assert_eq!(
-        eased("shard 1 1 1 2 3 work=9000 \n shard 2 1 2 1 3 work=4000 \n shard 3 1 2 1 3 work=4001"),
+        eased([100, 90, 0], three),
         "2: 3",
         "the busiest node has nothing to give, and another one has"
     );
+    let larger = "shard 1 1 1 2 3 work=1000 \n shard 2 1 1 2 3 work=3000 \n shard 3 1 2 1 3 work=9000";
+    assert_eq!(eased([100, 20, 0], larger), "1: 2", "a larger machine does more, and has room all the same");
 }
 
 #[test]

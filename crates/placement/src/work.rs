@@ -1,16 +1,13 @@
-//! Evens out the processor time of leaders, once a load has been too much for a node (docs/decisions/0099).
+//! The rule that moves work: from an overloaded node to one with capacity to spare (docs/decisions/0099).
 //!
 //! ```text
-//!   another voter does much less than the leader        hand-over: nothing is copied
-//!   if the cluster has nodes to spare:
-//!     another node of the region does much less         a replica moves there, and leads
-//!     a follower is outside of its leader's set         it moves into the set
-//!     a shard is too much for any one node              it splits
+//!   a shard fits, and the spare node has a voter        hand-over: nothing is copied
+//!   a shard fits, and it has none                       a replica moves there, and leads
+//!   the shards are too large                            one splits
+//!   then                                                both nodes measure again, and the followers go after the leader
 //! ```
-//! A shard whose clients are all on one node is led there, and leaves only if that node is overloaded.
-//!
-//! Evening out ends: work goes only between nodes that differ by one and a half times as much, so the sum of the squares
-//! of the nodes' work falls.
+//! The nodes' measured shares decide whether work moves. The shards' estimated work decides only which shard does.
+//! A shard whose clients are all on one node is led there, so it leaves only together with that node's replica.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -18,42 +15,100 @@ use std::collections::{BTreeMap, BTreeSet};
 use meridian_paxos::MemberKind;
 use meridian_types::{Duration, GroupId, NodeId, Timestamp};
 
-use crate::area::Scope;
 use crate::cluster::Cluster;
+use crate::planted::Planted;
 use crate::sets::SET_SIZE;
 use crate::view::{Move, NodeState, ShardView, Why};
 
-/// Leadership moves when its node does so much more than the mean, or the node that takes it so much less, in per cent.
-const OFF_PER_CENT: u64 = 15;
-/// Leadership that was given for work stays for so long, and so long a cluster still counts as busy.
-pub(crate) const STAY: Duration = Duration::from_secs(60);
+/// Work goes only to a node whose share is so many points lower. A spread load costs more, which uses up a lesser gap.
+const GAP: u64 = 30;
 
-/// A shorter burst moves no replica.
-const BUSY_AFTER: Duration = Duration::from_secs(10);
+/// Nodes average their shares over ten seconds, so a share shows all of a change after this time.
+const SHARE_MEASURED_AFTER: Duration = Duration::from_secs(12);
+/// A split changes no share. The work of its halves is known after this time.
+const HALVES_MEASURED_AFTER: Duration = Duration::from_secs(4);
+/// Small shards leave a node without a pause, until they add up to this fraction of its work.
+const STEP: u64 = 8;
+
+/// Shards keep the places that their work gave them for so long after the load has halved.
+const STAY: Duration = Duration::from_secs(60);
+
+/// The most hand-overs and splits of one look.
+const CHANGES_MAX: usize = 16;
+
+/// What a node reports of its load.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct Strain {
+    /// The used share of its scarcest resource, in per cent. Nodes of version 5 report none, and get no work.
+    pub share: Option<u64>,
+    /// The node is full, and its leaders have a part in that.
+    pub is_overloaded: bool,
+}
+
+/// The changes for work that copy no replica.
+#[derive(PartialEq, Eq, Debug, Default)]
+pub struct Eased {
+    /// Shards that are too large for the node that would take them.
+    pub splits: Vec<GroupId>,
+    /// Shards and their next leaders.
+    pub hand_overs: Vec<(GroupId, NodeId)>,
+}
+
+enum Relief {
+    HandOver(GroupId, NodeId),
+    Move(Move),
+    /// A half is meant for this node.
+    Split(GroupId, NodeId),
+}
+
+/// Work that has come to a node or left it, and that its share does not show yet.
+#[derive(Debug, Default)]
+struct Unmeasured {
+    work: u64,
+    until: Timestamp,
+}
 
 /// The result of the last [`Cluster::survey`].
 #[derive(Debug, Default)]
 pub(crate) struct Survey {
-    above_since: Option<Timestamp>,
-    /// When a node was last found overloaded.
-    above_at: Timestamp,
-    /// The cluster's work when it first overloaded a node, and when it was last half of that or more.
-    too_much: Option<(u64, Timestamp)>,
-    /// That load goes on.
-    is_loaded: bool,
-    /// It does, and there are more nodes than one set.
-    is_busy: bool,
-    overloaded: BTreeSet<NodeId>,
+    at: Timestamp,
+    strains: BTreeMap<NodeId, Strain>,
+    /// The shards that have a key which halves their work.
+    divisible: BTreeSet<GroupId>,
+    /// The work of each node's leaders, and their shards.
+    led: BTreeMap<NodeId, (u64, Vec<GroupId>)>,
+    unmeasured: BTreeMap<NodeId, Unmeasured>,
+    /// The old and the new leader of each move for work that is under way.
+    relieving: BTreeMap<GroupId, [NodeId; 2]>,
+    /// For a spare node, the giver that has split a shard for it, and until when other givers leave it alone.
+    promised: BTreeMap<NodeId, (NodeId, Timestamp)>,
+    total: u64,
+    /// The least total work for which shards have moved, and when the cluster last had half of that.
+    spread: Option<(u64, Timestamp)>,
     /// Shards with less work are placed by their bytes.
     work_min: u64,
 }
 
-/// The work of each living node.
-type Loads = BTreeMap<NodeId, u64>;
+impl Survey {
+    fn share(&self, node: NodeId) -> Option<u64> {
+        self.strains.get(&node)?.share
+    }
 
-/// The least difference between two nodes for which a shard's work goes from one to the other.
-fn worthwhile(shard: &ShardView) -> u64 {
-    shard.work + shard.work / 2
+    fn work(&self, node: NodeId) -> u64 {
+        self.led.get(&node).map_or(0, |(work, _)| *work)
+    }
+
+    /// `true` if less than a step of `whole` has come to the node or left it since it was measured.
+    fn is_measured(&self, node: NodeId, whole: u64) -> bool {
+        self.unmeasured.get(&node).is_none_or(|change| change.work < whole / STEP)
+    }
+
+    fn note_change(&mut self, node: NodeId, work: u64, measured_after: Duration) {
+        let change = self.unmeasured.entry(node).or_default();
+        change.work = change.work.saturating_add(work);
+        change.until = change.until.max(self.at + measured_after);
+        self.spread = Some((self.spread.map_or(self.total, |(least, _)| least.min(self.total)), self.at));
+    }
 }
 
 /// The voters that may make room for a new leader, the old one first. It has to go if it would draw the leadership back.
@@ -63,198 +118,198 @@ fn yielding(shard: &ShardView) -> impl Iterator<Item = NodeId> {
 }
 
 impl Cluster {
-    /// Takes stock after the reports of one look, in which these nodes were short of processor time.
-    pub fn survey(&mut self, overloaded: BTreeSet<NodeId>, now: Timestamp) {
+    /// Takes stock after the reports of one look. The `divisible` shards have a key which halves their work.
+    pub fn survey(
+        &mut self,
+        strains: BTreeMap<NodeId, Strain>,
+        divisible: BTreeSet<GroupId>,
+        now: Timestamp,
+    ) {
         self.form_sets();
-        let total: u64 = self.working().map(|shard| shard.work).sum();
-        let (nodes, survey) = (self.areas.cluster().live.len(), &mut self.survey);
-        if !overloaded.is_empty() && total > 0 {
-            survey.above_at = now;
-            if now.since(*survey.above_since.get_or_insert(now)) >= BUSY_AFTER {
-                survey.too_much = Some((survey.too_much.map_or(total, |(work, _)| work.min(total)), now));
-            }
-        } else if now.since(survey.above_at) >= BUSY_AFTER {
-            survey.above_since = None;
+        let mut led: BTreeMap<NodeId, (u64, Vec<GroupId>)> = BTreeMap::new();
+        for shard in self.busy.iter().map(|group| &self.shards[group]) {
+            let Some(leader) = shard.leader else { continue };
+            let (work, groups) = led.entry(leader).or_default();
+            *work += shard.work;
+            groups.push(shard.group);
         }
+        let total: u64 = led.values().map(|(work, _)| *work).sum();
+        let parts = self.shards.len().max(2 * self.areas.cluster().live.len()).max(1) as u64;
+        let (survey, moving) = (&mut self.survey, &self.moving);
+        (survey.at, survey.total, survey.work_min) = (now, total, total / parts / 2);
+        (survey.strains, survey.divisible, survey.led) = (strains, divisible, led);
+        // The measurement of a move begins at its end.
+        for node in survey.relieving.values().flatten() {
+            survey.unmeasured.entry(*node).and_modify(|change| change.until = now + SHARE_MEASURED_AFTER);
+        }
+        survey.relieving.retain(|group, _| moving.contains_key(group));
+        survey.unmeasured.retain(|_, change| change.until > now);
+        survey.promised.retain(|_, (_, until)| *until > now);
         // Spreading ends the overload, so the load's own size tells whether it goes on.
-        let lasting = survey.too_much.map(|(work, at)| (work, if total >= work / 2 { now } else { at }));
-        survey.too_much = lasting.filter(|(_, at)| now.since(*at) < STAY);
-        // The rest of a load that has ended is not worth spreading.
-        survey.is_loaded = survey.too_much.is_some_and(|(work, _)| total > work / 4);
-        survey.is_busy = survey.is_loaded && nodes > SET_SIZE;
-        survey.overloaded = overloaded;
-        survey.work_min = total / self.shards.len().max(2 * nodes).max(1) as u64 / 2;
+        let lasting = survey.spread.map(|(work, at)| (work, if total >= work / 2 { now } else { at }));
+        survey.spread = lasting.filter(|(_, at)| now.since(*at) < STAY);
     }
 
-    /// True for a shard whose place its work decides. It is neither merged nor moved for its bytes.
+    /// `true` for a shard whose place its work decides. It is neither merged nor moved for its bytes.
     pub fn is_placed_by_work(&self, group: GroupId) -> bool {
-        self.survey.is_busy && self.shards.get(&group).is_some_and(|shard| shard.work > self.survey.work_min)
+        self.survey.spread.is_some()
+            && self.shards.get(&group).is_some_and(|shard| shard.work > self.survey.work_min)
     }
 
-    /// Leaves a shard alone for the rest of this look, because it is about to split or change its leader.
-    pub fn hold(&mut self, group: GroupId, now: Timestamp) {
-        self.shards.entry(group).and_modify(|shard| shard.rests_until = shard.rests_until.max(now.next()));
+    /// `true` while the effect of a change for work is being measured. Another change may follow.
+    pub fn is_measuring(&self) -> bool {
+        !self.survey.unmeasured.is_empty()
     }
 
-    fn working(&self) -> impl Iterator<Item = &ShardView> {
-        self.busy.iter().map(|group| &self.shards[group])
-    }
-
-    /// Sums up the work of shards at the nodes that `bearers` names, as if all moves for work had ended.
-    fn loads<'a, I: IntoIterator<Item = NodeId>>(
-        &'a self,
-        bearers: impl Fn(&'a ShardView, Option<&'a Move>) -> I,
-    ) -> Loads {
-        let live = self.nodes.iter().filter(|(_, node)| node.view.state == NodeState::Live);
-        let mut loads: Loads = live.map(|(id, _)| (*id, 0)).collect();
-        for shard in self.working() {
-            for node in bearers(shard, self.moving.get(&shard.group)) {
-                loads.entry(node).and_modify(|sum| *sum += shard.work);
-            }
-        }
-        loads
-    }
-
-    fn led(&self) -> Loads {
-        self.loads(|shard, step| {
-            step.filter(|step| step.why == Why::Busy).map_or(shard.leader, |step| step.to)
-        })
-    }
-
-    fn replicated(&self) -> Loads {
-        self.loads(|shard, step| {
-            let (from, to) = step.map_or((None, None), |step| (step.from, step.to));
-            shard.of_kind(MemberKind::Voter).filter(move |node| ![from, to].contains(&Some(*node))).chain(to)
-        })
-    }
-
-    fn stays(&self, shard: &ShardView, now: Timestamp) -> bool {
-        self.led_until.get(&shard.group).is_some_and(|until| *until > now)
-    }
-
-    /// A shard, and a node that does less than its leader and had better lead it: of the two that differ most.
-    pub(crate) fn ease(&self, now: Timestamp) -> Option<(GroupId, NodeId)> {
-        let work = self.survey.is_loaded.then(|| self.led())?;
-        let mean = work.values().sum::<u64>().checked_div(work.len() as u64)?;
-        let off = mean * OFF_PER_CENT / 100;
-        let least = if self.survey.is_busy { mean / 2 } else { 2 * off };
-        let mut best = None;
-        for shard in self.working() {
-            let may_go = shard.is_shared && !shard.is_loading && !self.stays(shard, now);
-            let Some((giver, given)) = shard.leader.and_then(|leader| work.get_key_value(&leader)) else {
-                continue;
-            };
-            if !may_go || self.moving.contains_key(&shard.group) {
-                continue;
-            }
-            for node in shard.of_kind(MemberKind::Voter) {
-                let Some(theirs) = work.get(&node).filter(|_| self.can_lead_for(*giver, node)) else {
-                    continue;
+    /// The splits and hand-overs that relieve overloaded nodes. They count as carried out, and their shards do not move
+    /// in this look.
+    pub fn ease(&mut self) -> Eased {
+        let (mut eased, now) = (Eased::default(), self.survey.at);
+        for giver in self.givers() {
+            while eased.splits.len() + eased.hand_overs.len() < CHANGES_MAX {
+                let (group, leader) = match self.relief(giver) {
+                    Some(Relief::Split(group, to)) => {
+                        self.survey.promised.entry(to).or_insert((giver, now + SHARE_MEASURED_AFTER));
+                        self.survey.note_change(giver, u64::MAX, HALVES_MEASURED_AFTER);
+                        eased.splits.push(group);
+                        (group, giver)
+                    }
+                    Some(Relief::HandOver(group, to)) => {
+                        self.note_passing(group, [giver, to]);
+                        eased.hand_overs.push((group, to));
+                        (group, to)
+                    }
+                    Some(Relief::Move(_)) | None => break,
                 };
-                let is_home = shard.policy.home.as_deref().is_none_or(|home| self.region(node) == home);
-                let is_off = *given > mean + off || theirs + off < mean;
-                let difference = given.saturating_sub(*theirs);
-                // A leadership stays for a while, so it must not fill up a node that will have to give.
-                let overfills = self.survey.is_busy && *theirs >= mean;
-                if is_home && is_off && !overfills && difference >= least.max(worthwhile(shard)) {
-                    best = best.max(Some((difference, shard.work, shard.group, node)));
+                if let Some(shard) = self.shards.get_mut(&group) {
+                    shard.leader = Some(leader);
+                    shard.rests_until = shard.rests_until.max(now.next());
                 }
             }
         }
-        best.map(|(.., group, node)| (group, node))
-    }
-
-    /// Three nodes on one machine only share its processors. More than three were started to be used.
-    fn can_lead_for(&self, busy: NodeId, other: NodeId) -> bool {
-        let (busy, other) = (&self.nodes[&busy].view, &self.nodes[&other].view);
-        let is_spare = self.survey.is_busy && busy.place.region == other.place.region;
-        other.takes && (is_spare || !busy.place.shares_machine(&other.place))
-    }
-
-    /// Leadership was given to a node for its work.
-    pub(crate) fn note_eased(&mut self, group: GroupId, to: NodeId, now: Timestamp) {
-        self.led_until.retain(|_, until| *until > now);
-        self.led_until.insert(group, now + STAY);
-        self.shards.entry(group).and_modify(|shard| shard.leader = Some(to));
-        self.hold(group, now);
-    }
-
-    /// For each region, the mean work of its nodes, and those that do less, the idlest first.
-    fn takers(&self, loads: &Loads) -> BTreeMap<&str, (u64, Vec<(u64, NodeId)>)> {
-        let regions = self.areas.with_scope(Scope::Region).filter_map(|area| {
-            let mut nodes: Vec<_> = area.live.iter().map(|(_, node)| (loads[node], *node)).collect();
-            let region = self.region(nodes.first()?.1);
-            let mean = nodes.iter().map(|(load, _)| load).sum::<u64>() / nodes.len() as u64;
-            nodes.retain(|(load, node)| *load < mean && self.nodes[node].view.takes);
-            nodes.sort_unstable();
-            Some((region, (mean, nodes)))
-        });
-        regions.collect()
-    }
-
-    /// The shards whose work may leave their leaders' nodes, with these and their work. The busiest come first.
-    fn givers(&self, led: &Loads) -> Vec<(&ShardView, NodeId, u64)> {
-        let shards = self.movable(&self.busy).filter(|shard| self.is_placed_by_work(shard.group));
-        let mut givers: Vec<_> = shards
-            .filter_map(|shard| shard.leader.and_then(|leader| Some((shard, leader, *led.get(&leader)?))))
-            .filter(|(shard, leader, _)| shard.is_shared || self.survey.overloaded.contains(leader))
-            .collect();
-        givers.sort_by_key(|(shard, _, load)| Reverse((*load, shard.work)));
-        givers
+        eased
     }
 
     /// Moves a replica for the sake of work.
-    pub(crate) fn share_work(&self, now: Timestamp) -> Option<Move> {
-        self.survey.is_busy.then(|| self.move_leader(now).or_else(|| self.move_follower(now)))?
+    pub(crate) fn share_work(&self) -> Option<Move> {
+        let for_leader = self.givers().into_iter().find_map(|giver| match self.relief(giver)? {
+            Relief::Move(step) => Some(step),
+            Relief::HandOver(..) | Relief::Split(..) => None,
+        });
+        for_leader.or_else(|| self.follow_leader())
     }
 
-    fn move_leader(&self, now: Timestamp) -> Option<Move> {
-        let led = self.led();
-        let takers = self.takers(&led);
-        self.givers(&led).into_iter().find_map(|(shard, from, load)| {
-            let (mean, takers) = takers.get(self.region(from))?;
-            // Measurements are noisy, so a leadership that has just moved goes on only to an idle node.
-            let least = worthwhile(shard).max(if self.stays(shard, now) { *mean } else { mean / 2 });
-            let mut idler = takers.iter().take_while(|(theirs, _)| theirs + least <= load);
-            idler.find_map(|(_, to)| {
-                let from = yielding(shard).find(|from| {
-                    self.may_go(shard, *from, *to, now) && self.region(*from) == self.region(*to)
-                })?;
-                Some(shard.leave(from, Some(*to), Why::Busy))
-            })
+    /// A move begins. If its new replica is to lead, both leaders' nodes wait for its effect.
+    pub(crate) fn note_move(&mut self, step: Move) {
+        if let (Why::Busy, Some(giver), Some(to)) = (step.why, self.shards[&step.group].leader, step.to) {
+            self.note_passing(step.group, [giver, to]);
+            self.survey.relieving.insert(step.group, [giver, to]);
+        }
+    }
+
+    fn note_passing(&mut self, group: GroupId, nodes: [NodeId; 2]) {
+        let work = self.shards[&group].work;
+        for node in nodes {
+            self.survey.note_change(node, work, SHARE_MEASURED_AFTER);
+        }
+    }
+
+    /// The overloaded nodes, the busiest first.
+    fn givers(&self) -> Vec<NodeId> {
+        let overloaded = self.survey.strains.iter().filter(|(_, strain)| strain.is_overloaded);
+        let mut givers: Vec<NodeId> = overloaded.map(|(node, _)| *node).collect();
+        givers.sort_by_key(|node| Reverse(self.survey.work(*node)));
+        givers
+    }
+
+    /// The next change that takes work from an overloaded node, towards the idlest node that can have any of it.
+    fn relief(&self, giver: NodeId) -> Option<Relief> {
+        let survey = &self.survey;
+        let (work, share) = (survey.work(giver), survey.share(giver).unwrap_or(100));
+        if !survey.is_measured(giver, work) {
+            return None;
+        }
+        let mut takers: Vec<(bool, bool, u64, NodeId)> = Vec::new();
+        for (node, strain) in &survey.strains {
+            let Some(theirs) = strain.share else { continue };
+            let is_spare = theirs + GAP <= share || self.has(Planted::FullNodeTakesWork);
+            let claimant = survey.promised.get(node).map(|(claimant, _)| *claimant);
+            let is_free =
+                claimant.is_none_or(|claimant| claimant == giver) && survey.is_measured(*node, work);
+            if is_spare && is_free && self.can_relieve(giver, *node) {
+                takers.push((claimant.is_none(), self.region(*node) != self.region(giver), theirs, *node));
+            }
+        }
+        takers.sort_unstable();
+        takers.into_iter().find_map(|(.., theirs, to)| {
+            // The first estimate holds for equal machines, and the second where the taker is the larger one.
+            let by_work = work.saturating_sub(survey.work(to));
+            let by_share = work * share.saturating_sub(theirs) / share.max(1);
+            self.relief_by(giver, to, by_work.max(by_share))
         })
     }
 
-    fn move_follower(&self, now: Timestamp) -> Option<Move> {
-        let loads = self.replicated();
+    /// Three nodes on one machine only share its processors. More than three were started to be used.
+    fn can_relieve(&self, giver: NodeId, other: NodeId) -> bool {
+        let (Some(busy), Some(idle)) = (self.nodes.get(&giver), self.nodes.get(&other)) else { return false };
+        let is_apart =
+            self.areas.cluster().live.len() > SET_SIZE || !busy.view.place.shares_machine(&idle.view.place);
+        giver != other && idle.view.state == NodeState::Live && idle.view.takes && is_apart
+    }
+
+    /// The change that comes nearest to halving the `difference` between the work of two nodes.
+    fn relief_by(&self, giver: NodeId, to: NodeId, difference: u64) -> Option<Relief> {
+        let (_, groups) = self.survey.led.get(&giver)?;
+        let free = groups.iter().filter(|group| !self.moving.contains_key(*group));
+        let shards = free.filter_map(|group| self.shards.get(group));
+        // The taker stays the idler of the two by a margin, so that a shard does not come back.
+        let (fitting, large): (Vec<&ShardView>, Vec<&ShardView>) = shards
+            .filter(|shard| shard.leader == Some(giver) && self.way(shard, giver, to).is_some())
+            .partition(|shard| shard.work + shard.work / 2 <= difference);
+        let movable: u64 = fitting.iter().map(|shard| shard.work).sum();
+        let divisible = large.into_iter().filter(|shard| self.survey.divisible.contains(&shard.group));
+        match divisible.max_by_key(|shard| shard.work) {
+            Some(shard) if movable < difference / 4 => Some(Relief::Split(shard.group, to)),
+            // So little would not relieve the node.
+            _ if movable < difference / 16 => None,
+            _ => {
+                let best = fitting.into_iter().min_by_key(|shard| shard.work.abs_diff(difference / 2))?;
+                self.way(best, giver, to)
+            }
+        }
+    }
+
+    /// How a node can come to lead a shard now.
+    fn way(&self, shard: &ShardView, giver: NodeId, to: NodeId) -> Option<Relief> {
+        let region = self.region(to);
+        if shard.is_loading || shard.policy.home.as_deref().is_some_and(|home| home != region) {
+            return None;
+        }
+        if shard.kind(to) == Some(MemberKind::Voter) {
+            return shard.is_shared.then_some(Relief::HandOver(shard.group, to));
+        }
+        let from = yielding(shard)
+            .find(|from| self.region(*from) == region && self.may_go(shard, *from, to, self.survey.at))?;
+        (self.region(giver) == region).then(|| Relief::Move(shard.leave(from, Some(to), Why::Busy)))
+    }
+
+    /// Moves a follower into the set of its leader. Its new node has capacity to spare, or is no fuller than its old one.
+    fn follow_leader(&self) -> Option<Move> {
+        self.survey.spread?;
         self.movable(&self.busy).filter(|shard| self.is_placed_by_work(shard.group)).find_map(|shard| {
             let leader = shard.leader?;
             shard.of_kind(MemberKind::Voter).filter(|node| *node != leader).find_map(|from| {
-                let (set, load) = (self.set_beside(leader, self.region(from)), *loads.get(&from)?);
-                let free = set.iter().filter_map(|node| Some((*loads.get(node)?, *node)));
-                let (theirs, to) = free.filter(|(_, to)| self.may_go(shard, from, *to, now)).min()?;
-                let is_due = !set.contains(&from) || theirs + worthwhile(shard).max(load / 3) <= load;
-                is_due.then(|| shard.leave(from, Some(to), Why::Follows))
+                let set = self.set_beside(leader, self.region(from));
+                if set.contains(&from) {
+                    return None;
+                }
+                let most = self.survey.share(from).unwrap_or_default().max(100 - GAP);
+                let shares = set.iter().filter_map(|node| Some((self.survey.share(*node)?, *node)));
+                let spare = shares.filter(|(share, _)| *share <= most);
+                let (_, to) = spare.filter(|(_, to)| self.may_go(shard, from, *to, self.survey.at)).min()?;
+                Some(shard.leave(from, Some(to), Why::Follows))
             })
         })
-    }
-
-    /// Shards that should split, because a node of their region is short of work and they are too much to give it.
-    pub fn too_coarse(&self) -> Vec<GroupId> {
-        let led = self.led();
-        let takers = self.takers(&led);
-        let is_coarse = |(shard, leader, load): &(&ShardView, NodeId, u64)| {
-            takers.get(self.region(*leader)).is_some_and(|(mean, takers)| {
-                let could_lead = |to: NodeId| match shard.kind(to) {
-                    Some(kind) => kind == MemberKind::Voter && shard.is_shared,
-                    None => yielding(shard).any(|from| self.suits(shard, from, to)),
-                };
-                let mut short =
-                    takers.iter().take_while(|(theirs, _)| *theirs < mean / 2 || *load > mean + mean / 3);
-                load > mean && worthwhile(shard) > *mean && short.any(|(_, to)| could_lead(*to))
-            })
-        };
-        self.givers(&led).into_iter().filter(is_coarse).map(|(shard, ..)| shard.group).collect()
     }
 }
 

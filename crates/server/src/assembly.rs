@@ -421,6 +421,7 @@ impl Running for RunningMember {
         let is_overloaded =
             self.sessions.get().is_some_and(|sessions| sessions.services().admission().is_overloaded());
         status.gauges.push(("overloaded".to_owned(), is_overloaded.into()));
+        status.gauges.push((crate::nodes::LOAD_GAUGE.to_owned(), self.store.node.load_share()));
         let audit_delay = meridian_session::AuditLog::default().delay();
         status.gauges.push(("audit_log_delay_seconds".to_owned(), audit_delay.as_secs()));
     }

@@ -20,6 +20,9 @@ use crate::peer::Peer;
 use crate::peers::{Peers, STATUS_TIMEOUT, await_status};
 use crate::reports::Reported;
 
+/// The gauge by which a node tells the placer how full it is.
+pub(crate) const LOAD_GAUGE: &str = "load_percent";
+
 /// [`NodeAdmin`] over the address book.
 pub(crate) struct PeerNodes {
     peers: Arc<Peers>,
@@ -46,6 +49,7 @@ impl PeerNodes {
             takes: !status.draining && is_well(&status),
             free: status.disk.free,
             total: status.disk.total,
+            share: status.gauges.iter().find(|(name, _)| name == LOAD_GAUGE).map(|(_, share)| *share),
             replicas: status.replicas,
         })
     }

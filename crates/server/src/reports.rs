@@ -23,6 +23,7 @@ fn is_news(old: &ReplicaStatus, new: &ReplicaStatus) -> bool {
         |r: &ReplicaStatus| (r.descriptor.generation, r.is_leader, r.work.is_shared, r.work.is_loading);
     let differs = |old: u64, new: u64| old.abs_diff(new) > old / 16;
     facts(old) != facts(new)
+        || old.work.is_overloaded != new.work.is_overloaded
         || old.work.split_at != new.work.split_at
         || differs(old.bytes, new.bytes)
         || differs(old.work.reads + old.work.writes, new.work.reads + new.work.writes)

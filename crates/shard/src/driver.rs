@@ -387,7 +387,7 @@ pub struct ShardWork {
     pub writes: u64,
     /// An estimate of the processor time that these take in a second. Nodes of version 4 report none.
     pub micros: u64,
-    /// The leader's node is short of processor time, and this shard has a part in that.
+    /// The leader's node is full, and this shard has a part in that.
     pub is_overloaded: bool,
     /// No single node sends nearly all of the requests.
     pub is_shared: bool,

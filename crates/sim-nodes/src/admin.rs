@@ -88,8 +88,9 @@ impl WorldAdmin {
 
     async fn report(&self, address: &NodeAddress) -> NodeReport {
         let face = self.surroundings.faces.lock().get(&address.node).cloned();
+        let share = face.as_ref().map(|face| face.member.node.load_share());
         let takes = face.is_some_and(|face| !face.member.node.links_status().is_unfit);
-        let load = |replicas| NodeLoad { takes, free: 0, total: 0, replicas };
+        let load = |replicas| NodeLoad { takes, free: 0, total: 0, share, replicas };
         NodeReport {
             node: address.node,
             region: address.region.clone(),

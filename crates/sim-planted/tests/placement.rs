@@ -1,5 +1,6 @@
 //! Bugs in the placement of replicas are found by its trials.
 
+use meridian_placement::load_trial::{CAPACITY, LoadTrial};
 use meridian_placement::{Cluster, Planted, trial};
 
 /// What the first seed that finds something says.
@@ -35,4 +36,13 @@ fn voters_that_are_taken_from_home_are_found() {
 #[test]
 fn too_few_voters_without_a_policy_are_found() {
     assert!(found(Planted::CountNamedOnly).contains("left with two voters"));
+}
+
+#[test]
+fn work_that_goes_to_a_full_node_is_found() {
+    let mut cluster = Cluster::new();
+    cluster.plant(Planted::FullNodeTakesWork);
+    let mut trial = LoadTrial::new(cluster, 64 * CAPACITY, true);
+    trial.grow(3, 1);
+    assert!(trial.run(180).is_err_and(|found| found.contains("no capacity to spare")));
 }

@@ -233,7 +233,7 @@ impl ClusterSettings {
         }
     }
 
-    /// How many rows a shard may be asked for in a second before it is split.
+    /// The rows a second that fill a node, if [`Self::limits_requests`]. Shards merge below a quarter of it.
     pub fn shard_requests_max(&self) -> u64 {
         match self.parsed(SHARD_REQUESTS_MAX) {
             Value::Count(n) => n.unsigned_abs(),

@@ -198,7 +198,7 @@ pub(super) const DEFINITIONS: &[Definition] = &[
         name: SHARD_REQUESTS_MAX,
         default: "5000",
         range: Range::Counts(1, 1_000_000_000),
-        description: "Rows a second above which a node sheds work. Unless this is set, it must also be short of processor time.",
+        description: "Rows a second above which a node sheds work. Unless this is set, its processors and its disk decide.",
     },
     Definition {
         name: MERGE_AFTER,

@@ -186,7 +186,7 @@ pub fn placed_reads(seed: u64, planted: Planted) -> Result<(), Violation> {
         if leaders_after(2_000, 25)? > 1 {
             return Err("a light load was spread".to_owned());
         }
-        if leaders_after(200, 40)? <= 3 {
+        if leaders_after(200, 50)? <= 3 {
             let hot = cluster.run(admin, "TABLE meridian.hot_ranges")?.text();
             return Err(format!("reads have not reached the new nodes:\n{hot}"));
         }
