@@ -376,11 +376,28 @@ impl ClusterAdmin {
     /// # Errors
     /// It may not or does not answer, it has no voter, the leader is not found, or a transaction would lose its locks.
     pub fn lead_from(&self, group: GroupId, node: NodeId) -> BoxFuture<'_, Result<(), KvError>> {
+        self.transfer_if_fit(group, node, Urgency::Optional)
+    }
+
+    /// Like [`ClusterAdmin::lead_from`], and passes the locks of open transactions on.
+    ///
+    /// # Errors
+    /// The same, but only locks that cannot move are in the way.
+    pub fn lead_for_load(&self, group: GroupId, node: NodeId) -> BoxFuture<'_, Result<(), KvError>> {
+        self.transfer_if_fit(group, node, Urgency::ForLoad)
+    }
+
+    fn transfer_if_fit(
+        &self,
+        group: GroupId,
+        node: NodeId,
+        urgency: Urgency,
+    ) -> BoxFuture<'_, Result<(), KvError>> {
         Box::pin(async move {
             if !self.nodes.may_lead(node).await? {
                 return Err(KvError::Unavailable { detail: format!("node {node} is not fit to lead") });
             }
-            self.transfer(group.get(), node, Urgency::Optional).await
+            self.transfer(group.get(), node, urgency).await
         })
     }
 

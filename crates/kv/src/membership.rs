@@ -45,6 +45,20 @@ pub(crate) fn has_spare_vote(descriptor: &ShardDescriptor) -> bool {
     votes > VOTERS && votes.is_multiple_of(2)
 }
 
+/// The hand-overs by which a leader makes way for the loss of its own vote.
+#[derive(Default)]
+pub(crate) struct HandOvers {
+    count: u32,
+    /// The node that takes the shard's load over, and so is to lead next.
+    heir: Option<NodeId>,
+}
+
+impl HandOvers {
+    pub(crate) fn to(heir: Option<NodeId>) -> Self {
+        HandOvers { count: 0, heir }
+    }
+}
+
 impl ClusterAdmin {
     /// The shard of a group, by the shard map. That is ordered by keys, so all of it is read for a group that is not known yet.
     pub(crate) async fn shard_of(&self, group: u64) -> Result<Shard, KvError> {
@@ -156,7 +170,7 @@ impl ClusterAdmin {
             return refuse(format!("there is no node {node}"));
         }
         let mut tries = Tries::within(CATCH_UP_WITHIN);
-        let mut hand_overs = 0;
+        let mut hand_overs = HandOvers::default();
         loop {
             let shard = self.shard_of(group).await?;
             let before = kind_of(&shard.descriptor, node);
@@ -230,7 +244,7 @@ impl ClusterAdmin {
         shard: &Shard,
         (node, kind): (NodeId, Option<MemberKind>),
         tries: &mut Tries,
-        hand_overs: &mut u32,
+        hand_overs: &mut HandOvers,
     ) -> Result<bool, KvError> {
         let (core, group) = (&self.gateway.core, shard.group());
         self.check_quorum(&shard.descriptor, node, kind.is_some_and(MemberKind::votes)).await?;
@@ -249,10 +263,15 @@ impl ClusterAdmin {
                 let others = shard.voters().filter(|voter| *voter != node);
                 let successor =
                     others.min_by_key(|voter| (!core.client.is_live(*voter), core.client.is_lossy(*voter)));
-                let (true, Some(successor), true) = (is_leader, successor, *hand_overs < 3) else {
+                let (true, Some(successor), true) = (is_leader, successor, hand_overs.count < 3) else {
                     return refuse(format!("the members of group {group} can't be changed so"));
                 };
-                *hand_overs += 1;
+                hand_overs.count += 1;
+                if let Some(heir) = hand_overs.heir.filter(|heir| *heir != node)
+                    && self.lead_for_load(group, heir).await.is_ok()
+                {
+                    return Ok(false);
+                }
                 self.transfer(group.get(), successor, Urgency::within(crate::limits::MOVE_PATIENCE)).await?;
             }
             Err(Failure::Refused(error @ ShardError::Outdated { .. })) => {

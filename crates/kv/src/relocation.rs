@@ -12,6 +12,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures::future::BoxFuture;
 use meridian_kv_api::{KvError, KvWrite, Locking};
 use meridian_paxos::MemberKind::{self, Observer, ReadOnly, Voter, Witness};
 use meridian_shard::ShardDescriptor;
@@ -22,7 +23,7 @@ use tokio::time::Instant;
 use crate::admin::ClusterAdmin;
 use crate::annotations::{self, Annotation};
 use crate::call::Tries;
-use crate::membership::{CATCH_UP_WITHIN, has_spare_vote, kind_of, refuse, votes};
+use crate::membership::{CATCH_UP_WITHIN, HandOvers, has_spare_vote, kind_of, refuse, votes};
 use crate::planted::Planted;
 use crate::repair::Attempts;
 
@@ -121,16 +122,40 @@ impl Plan {
     }
 }
 
-impl ClusterAdmin {
-    pub(crate) async fn move_replica_of(&self, group: u64, from: NodeId, to: NodeId) -> Result<(), KvError> {
-        match self.relocate(group, from, to).await? {
+impl Ending {
+    fn into_result(self) -> Result<(), KvError> {
+        match self {
             Ending::Moved => Ok(()),
             Ending::Refused(reason) => refuse(reason),
         }
     }
+}
+
+impl ClusterAdmin {
+    pub(crate) async fn move_replica_of(&self, group: u64, from: NodeId, to: NodeId) -> Result<(), KvError> {
+        self.relocate(group, from, to).await?.into_result()
+    }
+
+    /// Moves a voter to a node that is to take the shard's load. If the old one leads, it hands over straight to the new.
+    ///
+    /// # Errors
+    /// The members do not allow the move, or the shard has no quorum.
+    pub fn move_for_load(&self, group: u64, from: NodeId, to: NodeId) -> BoxFuture<'_, Result<(), KvError>> {
+        Box::pin(async move { self.relocate_with_heir(group, from, to, Some(to)).await?.into_result() })
+    }
 
     /// Moves a replica, after the shard's move that is under way.
     pub(crate) async fn relocate(&self, group: u64, from: NodeId, to: NodeId) -> Result<Ending, KvError> {
+        self.relocate_with_heir(group, from, to, None).await
+    }
+
+    async fn relocate_with_heir(
+        &self,
+        group: u64,
+        from: NodeId,
+        to: NodeId,
+        heir: Option<NodeId>,
+    ) -> Result<Ending, KvError> {
         if !self.member_nodes().await?.contains(&to) {
             return refuse(format!("there is no node {to}"));
         }
@@ -148,7 +173,7 @@ impl ClusterAdmin {
                 Ok(plan) => plan,
                 Err(ending) => return Ok(ending),
             };
-            let undone = self.follow(group, plan).await?;
+            let undone = self.follow(group, plan, heir.filter(|heir| *heir == plan.to)).await?;
             if (plan.from, plan.to) != (from, to) {
                 continue;
             }
@@ -164,7 +189,7 @@ impl ClusterAdmin {
     /// Brings the move of a shard that is under way to its end; whether there was one.
     pub(crate) async fn finish_move(&self, group: u64) -> Result<bool, KvError> {
         let Some(plan) = self.planned(group).await? else { return Ok(false) };
-        self.follow(group, plan).await.map(|_| true)
+        self.follow(group, plan, None).await.map(|_| true)
     }
 
     async fn planned(&self, group: u64) -> Result<Option<Plan>, KvError> {
@@ -208,9 +233,9 @@ impl ClusterAdmin {
     }
 
     /// Takes the steps of a plan until none is left, and deletes it. Where it was undone here, the reason is answered.
-    async fn follow(&self, group: u64, plan: Plan) -> Result<Option<String>, KvError> {
+    async fn follow(&self, group: u64, plan: Plan, heir: Option<NodeId>) -> Result<Option<String>, KvError> {
         let mut tries = Tries::within(CATCH_UP_WITHIN);
-        let (mut answered, mut hand_overs, mut undone) = (Instant::now(), 0, None);
+        let (mut answered, mut hand_overs, mut undone) = (Instant::now(), HandOvers::to(heir), None);
         let ended = loop {
             // The descriptor is read first, so that a step is refused if the members change after the looks below.
             let shard = self.shard_of(group).await?;

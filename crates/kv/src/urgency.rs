@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use meridian_shard::{Request, Response, ShardError};
+use meridian_types::Gate;
 use tokio::time::Instant;
 
 use crate::call::{Failure, Resend, Tries};
@@ -16,6 +17,8 @@ const ASK_AGAIN: Duration = Duration::from_millis(250);
 pub enum Urgency {
     /// It may not. The change fails, and its author tries again later.
     Optional,
+    /// It may not, but it passes their locks on at once, because an overloaded shard has no quiet moment.
+    ForLoad,
     /// From this moment on it passes their locks on, and aborts those whose locks cannot move.
     By(Instant),
 }
@@ -40,7 +43,7 @@ impl crate::Gateway {
 }
 
 impl Core {
-    /// Like [`Core::ask`], for a request that ends locks. An optional one may be refused with
+    /// Like [`Core::ask`], for a request that ends locks. One without a deadline may be refused with
     /// [`ShardError::WouldBlock`].
     pub(crate) async fn ask_when_quiet(
         &self,
@@ -51,7 +54,13 @@ impl Core {
         make: &(dyn Fn() -> Request + Sync),
     ) -> Result<Response, Failure> {
         let quiet = || Request::WhenQuiet(Box::new(make()));
-        let Urgency::By(deadline) = urgency else { return self.ask(shard, tries, resend, &quiet).await };
+        let deadline = match urgency {
+            Urgency::By(deadline) => deadline,
+            Urgency::ForLoad if self.is_open(Gate::Replication6) => {
+                return self.ask(shard, tries, resend, &|| Request::WithLocks(Box::new(quiet()))).await;
+            }
+            Urgency::Optional | Urgency::ForLoad => return self.ask(shard, tries, resend, &quiet).await,
+        };
         while Instant::now() < deadline {
             match self.ask(shard, tries, resend, &quiet).await {
                 Err(Failure::Refused(ShardError::WouldBlock)) => tokio::time::sleep(ASK_AGAIN).await,

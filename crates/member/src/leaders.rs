@@ -12,7 +12,6 @@ use meridian_catalog::CatalogCache;
 use meridian_kv::{ClusterAdmin, Gateway, NodeAdmin, Urgency};
 use meridian_kv_api::{Kv, KvError};
 use meridian_node::{Node, Remedy};
-use meridian_rpc::ShardClient;
 use meridian_session::ClusterSettings;
 use meridian_types::{GroupId, NodeId};
 
@@ -59,7 +58,7 @@ impl Leading {
     async fn ease(&self, group: GroupId, remedy: Remedy) -> Result<(), KvError> {
         match remedy {
             Remedy::Split(at) => {
-                self.cluster.split_near(at, Urgency::Optional).await?;
+                self.cluster.split_near(at, Urgency::ForLoad).await?;
                 tracing::info!(group = group.get(), "threads have queued for a shard, and it was split");
             }
             Remedy::LeadFrom(to) => {

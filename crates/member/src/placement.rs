@@ -60,7 +60,7 @@ const REST_AFTER_FAILURE: meridian_types::Duration = meridian_types::Duration::f
 /// A new leader, or a shard that was split, has measured its work after so long.
 const MEASURED_AFTER: meridian_types::Duration = meridian_types::Duration::from_millis(2_000);
 
-/// Attempts to let a replica lead that was moved for work. One fails if a transaction holds its locks for long.
+/// Attempts to let a replica lead that was moved for work. One fails if a transaction's locks cannot move.
 const LEAD_ATTEMPTS: usize = 5;
 
 /// A shard that was moved stays for so long, unless something is wrong.
@@ -303,7 +303,7 @@ impl Placing {
     async fn ease(&self, placer: &mut Placer, eased: Eased, now: Timestamp) {
         for group in eased.splits {
             let Some(at) = placer.halves.remove(&group) else { continue };
-            if let Err(error) = self.cluster.split_near(at, Urgency::Optional).await {
+            if let Err(error) = self.cluster.split_near(at, Urgency::ForLoad).await {
                 tracing::debug!(group = group.get(), %error, "a busy shard is not split yet");
                 continue;
             }
@@ -314,7 +314,7 @@ impl Placing {
                 .and_modify(|work| (work.micros, work.valid_from) = (work.micros / 2, now + MEASURED_AFTER));
         }
         for (group, to) in eased.hand_overs {
-            match self.cluster.lead_from(group, to).await {
+            match self.cluster.lead_for_load(group, to).await {
                 Ok(()) => {
                     tracing::info!(group = group.get(), to = to.get(), "leadership left an overloaded node")
                 }
@@ -600,14 +600,14 @@ impl Placing {
                 self.cluster.pass_vote(group, from, to, votes_min).await
             }
             (Some(from), Some(to)) if step.why == Why::Busy => {
-                self.cluster.move_replica(group, from, to).await?;
+                self.cluster.move_for_load(group, from, to).await?;
                 for _ in 1..LEAD_ATTEMPTS {
-                    if self.cluster.lead_from(step.group, to).await.is_ok() {
+                    if self.cluster.lead_for_load(step.group, to).await.is_ok() {
                         return Ok(());
                     }
                     tokio::time::sleep(PAUSE_MIN).await;
                 }
-                self.cluster.lead_from(step.group, to).await
+                self.cluster.lead_for_load(step.group, to).await
             }
             (Some(from), Some(to)) => self.cluster.move_replica(group, from, to).await,
             (None, Some(to)) => {

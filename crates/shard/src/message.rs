@@ -462,6 +462,8 @@ pub enum Request {
     /// [`ShardError::WouldBlock`] if no such moment comes soon.
     WhenQuiet(Box<Request>),
     /// Runs a `TransferLeader` or `Split`, and passes the locks of open transactions on. Needs `Gate::Replication5`.
+    /// Around a `WhenQuiet`, it fails with [`ShardError::WouldBlock`] if locks cannot move. That needs
+    /// `Gate::Replication6`.
     WithLocks(Box<Request>),
     /// Asks whether a split has moved locks of a transaction. The answer is [`Response::Split`] until the right half is
     /// `known`, and otherwise [`Response::Changed`]. Until then, `Heartbeat` and `Rollback` also answer with the split.

@@ -10,6 +10,7 @@
 //! is waited for, so the few that are older than a registered one are let in. The time limit ends all other deadlocks.
 //!
 //! `WithLocks` waits in the same way, but only for the transactions that `passing` would not save, and then runs anyway.
+//! `WithLocks` around `WhenQuiet` is refused instead, if a transaction would lose its locks.
 
 use meridian_types::{Duration, Span, Timestamp, TxnId};
 
@@ -28,6 +29,8 @@ pub(crate) struct Quieting {
     request: Request,
     pub(crate) deadline: Timestamp,
     passes_locks: bool,
+    /// It is refused if locks cannot be passed on.
+    yields: bool,
 }
 
 impl Leader {
@@ -45,6 +48,20 @@ impl Leader {
     fn has_young_losers(&self, request: &Request, now: Timestamp) -> bool {
         let is_young = |txn: &TxnId| self.txns.get(txn).is_some_and(|t| now.since(t.registered) < HOLD);
         matches!(request, Request::Split { .. }) && self.losers_of(request).iter().any(is_young)
+    }
+
+    /// `true` if `request` would end a transaction although it passes locks on. The committing ones are waited for.
+    fn has_immovable_losers(&self, request: &Request) -> bool {
+        let keys = match request {
+            Request::Split { at, .. } => Span::new(at.clone(), None),
+            _ => Span::ALL,
+        };
+        let passable = self.passable(&keys);
+        self.losers_of(request).iter().filter(|txn| !passable.contains_key(*txn)).any(|txn| {
+            self.txns.get(txn).is_some_and(|t| {
+                t.phase == Phase::Active && (t.has_reads || t.may_have_staged || t.load.is_some())
+            })
+        })
     }
 
     fn is_quiet_for(&self, quieting: &Quieting, now: Timestamp) -> bool {
@@ -91,6 +108,10 @@ impl Replica {
         passes_locks: bool,
         cx: &mut Step<'_>,
     ) {
+        let (request, yields) = match request {
+            Request::WhenQuiet(request) => (*request, true),
+            request => (request, false),
+        };
         if request == (Request::TransferLeader { to: self.config.paxos.node }) {
             return self.request(id, request, cx);
         }
@@ -102,7 +123,10 @@ impl Replica {
         if !passes_locks && leader.losers_of(&request).into_iter().any(is_long) {
             return cx.reply(id, Err(ShardError::WouldBlock));
         }
-        leader.quieting = Some(Quieting { id, request, deadline: now + leader.hold, passes_locks });
+        if yields && leader.has_immovable_losers(&request) {
+            return cx.reply(id, Err(ShardError::WouldBlock));
+        }
+        leader.quieting = Some(Quieting { id, request, deadline: now + leader.hold, passes_locks, yields });
     }
 
     /// Runs or refuses the waiting request when its time has come.
@@ -114,7 +138,9 @@ impl Replica {
             return;
         };
         let held = std::mem::take(&mut leader.stalled);
-        if quieting.passes_locks && leader.has_young_losers(&quieting.request, cx.now.mono) {
+        if quieting.yields && leader.has_immovable_losers(&quieting.request) {
+            cx.reply(quieting.id, Err(ShardError::WouldBlock));
+        } else if quieting.passes_locks && leader.has_young_losers(&quieting.request, cx.now.mono) {
             // The sender asks again.
             cx.reply(quieting.id, Err(ShardError::Overloaded));
         } else if is_quiet || quieting.passes_locks {

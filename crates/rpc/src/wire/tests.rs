@@ -111,6 +111,9 @@ fn requests() -> Vec<Request> {
         Request::WithLocks(Box::new(Request::TransferLeader { to: NodeId::new(2) })),
         Request::FollowLocks { id: txn_id(), known: Some(GroupId::new(9)) },
         Request::WhenQuiet(Box::new(Request::TransferLeader { to: NodeId::new(2) })),
+        Request::WithLocks(Box::new(Request::WhenQuiet(Box::new(Request::TransferLeader {
+            to: NodeId::new(2),
+        })))),
         read(locking(LockMode::Exclusive, WaitPolicy::NoWait)),
         read(locking(LockMode::Exclusive, WaitPolicy::SKIP_LOCKED)),
         read(locking(LockMode::Exclusive, WaitPolicy::SkipLocked { most: 3, since: ts(5) })),

@@ -44,3 +44,30 @@ fn a_rollback_frees_the_left_half_and_names_the_right() {
     assert!(matches!(shard.call(Request::Rollback { id: holder.id }), Ok(Response::Split { .. })));
     shard.locked(rival);
 }
+
+fn split_for_load() -> Request {
+    let split = Request::Split { at: key("m"), new_group: RIGHT, generation: None, is_lean: true };
+    Request::WithLocks(Box::new(Request::WhenQuiet(Box::new(split))))
+}
+
+#[test]
+fn a_split_for_load_passes_the_locks_of_a_long_transaction_on_at_once() {
+    let mut shard = Shard::new();
+    shard.reads(10, "x");
+    shard.pass(Duration::from_millis(800));
+    let split = shard.ask(split_for_load());
+    shard.pass(Duration::from_millis(50));
+    assert!(matches!(shard.answer(split), Ok(Response::Split { .. })));
+    assert!(shard.created[0].locks.is_some());
+}
+
+#[test]
+fn a_split_for_load_yields_to_locks_that_cannot_move() {
+    let mut shard = Shard::new();
+    let lock = Span::new(key("x"), Some(key("z")));
+    let stage =
+        Request::Stage { by_keys: false, txn: blind(10), chunk: 0, lock, writes: vec![put("x", "1")] };
+    shard.call(stage).unwrap();
+    let split = shard.ask(split_for_load());
+    assert_eq!(shard.answer(split), Err(ShardError::WouldBlock));
+}
