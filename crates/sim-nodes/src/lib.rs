@@ -118,8 +118,8 @@ pub use poller::poller;
 pub use results::results;
 pub use run::{Options, Report, Violation, run, run_with_bad_blocks, run_with_bugs};
 pub use scale::{
-    OrderCost, advised_shop, held_locks, lost_request, placed_reads, sent_to_tenants, shared_costs,
-    shared_faults, shared_order, shared_parents, shared_replicas, shop, shown_costs,
+    OrderCost, advised_shop, held_locks, lost_request, placed_reads, placed_writes, sent_to_tenants,
+    shared_costs, shared_faults, shared_order, shared_parents, shared_replicas, shop, shown_costs,
 };
 pub use scrubs::{scrubs, scrubs_beside_changes};
 pub use set_back::set_back;

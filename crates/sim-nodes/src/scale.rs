@@ -8,7 +8,7 @@ mod tenants;
 use meridian_shard::ShardDescriptor;
 use meridian_types::NodeId;
 
-pub use self::rules::{held_locks, lost_request, placed_reads, shown_costs};
+pub use self::rules::{held_locks, lost_request, placed_reads, placed_writes, shown_costs};
 pub use self::shared::{shared_costs, shared_faults, shared_order, shared_parents, shared_replicas};
 pub use self::shop::{OrderCost, shop};
 pub use self::tenants::{advised_shop, sent_to_tenants};

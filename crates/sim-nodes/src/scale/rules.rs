@@ -193,3 +193,41 @@ pub fn placed_reads(seed: u64, planted: Planted) -> Result<(), Violation> {
         Ok(())
     })
 }
+
+/// Six nodes update a table in overlapping blocks, so that its shards never have a quiet moment.
+///
+/// # Errors
+/// The load does not spread, a block fails, or an update is lost.
+pub fn placed_writes(seed: u64) -> Result<(), Violation> {
+    region(seed, 6, Planted::default(), |cluster, admin| {
+        for sql in [
+            "CREATE TABLE counter (id int PRIMARY KEY, n int)",
+            "INSERT INTO counter SELECT id, 0 FROM generate_series(0, 2399) id",
+            "SET CLUSTER SETTING placement.automatic = on",
+            "SET CLUSTER SETTING shards.requests_max = 20",
+        ] {
+            cluster.run(admin, sql)?;
+        }
+        let clients = (1..=6).map(|node| session(cluster, node)).collect::<Result<Vec<Sql>, String>>()?;
+        for client in &clients {
+            cluster.run(client, "BEGIN")?;
+        }
+        let (end, mut blocks) = (cluster.now() + 40_000, 0_usize);
+        while cluster.now() < end {
+            // No two open blocks have the same rows.
+            let (client, first) = (&clients[blocks % 6], blocks * 73 % 300 * 8);
+            cluster.run(client, "COMMIT")?;
+            cluster.run(client, "BEGIN")?;
+            let ids = Vec::from_iter((first..first + 8).map(|id| id.to_string())).join(", ");
+            cluster.run(client, &format!("UPDATE counter SET n = n + 1 WHERE id IN ({ids})"))?;
+            cluster.pass(10);
+            blocks += 1;
+        }
+        for client in &clients {
+            cluster.run(client, "COMMIT")?;
+        }
+        expect(cluster, admin, "SELECT sum(n) FROM counter", &(8 * blocks).to_string(), "a lost update")?;
+        let leaders: BTreeSet<NodeId> = cluster.world.leaders().into_values().skip(1).collect();
+        if leaders.len() > 1 { Ok(()) } else { Err("the writes have not spread".to_owned()) }
+    })
+}

@@ -1,8 +1,8 @@
 //! Many nodes in one region.
 
 use meridian_sim_nodes::{
-    OrderCost, Planted, advised_shop, held_locks, lost_request, placed_reads, sent_to_tenants, shared_costs,
-    shared_faults, shared_order, shared_parents, shared_replicas, shop, shown_costs,
+    OrderCost, Planted, advised_shop, held_locks, lost_request, placed_reads, placed_writes, sent_to_tenants,
+    shared_costs, shared_faults, shared_order, shared_parents, shared_replicas, shop, shown_costs,
 };
 
 #[test]
@@ -80,6 +80,11 @@ fn a_lost_request_leaves_all_of_its_parts_in_doubt() {
 #[test]
 fn users_see_trips_shards_and_waits() {
     shown_costs(1).unwrap();
+}
+
+#[test]
+fn writes_spread_without_a_quiet_moment_and_no_block_fails() {
+    placed_writes(1).unwrap();
 }
 
 #[test]
