@@ -4,7 +4,11 @@
 use meridian_datum::{DataType, Result, SqlError, SqlState};
 
 use super::MergeRule;
+use crate::collation::DEFAULT;
 use crate::{CatalogSnapshot, ColumnDesc, SchemaId, TableDesc, TableId};
+
+/// The collations that sort by bytes.
+const BYTE_ORDERS: [&str; 3] = ["C", "POSIX", "ucs_basic"];
 
 fn refused(what: &str) -> SqlError {
     SqlError::unsupported(format!("an available table {what}"))
@@ -42,6 +46,17 @@ impl CatalogSnapshot {
         table.columns.iter().try_for_each(|column| self.check_rule(table, column))?;
         if !is_available {
             return Ok(());
+        }
+        // A table of an earlier release keeps such a rule, and can still be altered.
+        for column in table.columns.iter().filter(|c| old.is_none_or(|old| old.merge_rule(c.id).is_none())) {
+            if matches!(table.merge_rule(column.id), Some(MergeRule::Max | MergeRule::Min))
+                && !self.fields_sort_by_bytes(table.schema, &column.ty)
+            {
+                return Err(SqlError::unsupported(format!(
+                    "MERGE MAX or MIN of column \"{}\", whose text fields lack COLLATE \"C\",",
+                    column.name
+                )));
+            }
         }
         if let Some(old) = old.filter(|_| was_available) {
             check_change(old, table)?;
@@ -88,12 +103,25 @@ impl CatalogSnapshot {
         }
     }
 
+    /// `true` unless a composite type has a field, at any depth, that sorts in the order of a language.
+    fn fields_sort_by_bytes(&self, schema: SchemaId, ty: &DataType) -> bool {
+        let ty = ty.base();
+        let row = ty.element().unwrap_or(ty);
+        row.fields().iter().all(|field| {
+            match field.collation.unwrap_or_else(|| self.type_collation(&field.ty)) {
+                0 => self.fields_sort_by_bytes(schema, &field.ty),
+                DEFAULT => self.default_collation(schema).is_none_or(|c| c.collator.is_none()),
+                oid => self.collation(oid).is_some_and(|(name, _)| BYTE_ORDERS.contains(&name)),
+            }
+        })
+    }
+
     /// The order of a language may differ between the builds of two copies.
     fn sorts_by_bytes(&self, table: &TableDesc, column: &ColumnDesc) -> bool {
         let ty = column.ty.base();
         match table.collation(column.id) {
             _ if !ty.element().unwrap_or(ty).is_string() => true,
-            Some(name) => ["C", "POSIX", "ucs_basic"].contains(&name.as_str()),
+            Some(name) => BYTE_ORDERS.contains(&name.as_str()),
             None => {
                 !column.ty.is_domain()
                     && self.default_collation(table.schema).is_none_or(|c| c.collator.is_none())
