@@ -101,7 +101,9 @@ async fn compare(
             let known = table.columns.iter().filter(|c| !c.hidden).map(|c| c.id.0 + 1).max();
             let (stamps, next_column) = (table.columns[layout.ordinal].id.0, known.unwrap_or_default());
             legends.push(if is_plain { Vec::new() } else { describe_columns(table, &rows, &mut room)? });
+            let generated = table.columns.iter().filter(|c| c.generated && form == WriteForm::Guarded);
             write.tables.push(TableRecord {
+                generated: generated.map(|c| c.id.0).collect(),
                 types: types_sum(table, next_column),
                 id: table.id.0,
                 name: table.name.clone(),

@@ -233,6 +233,7 @@ impl Reconciler {
             let message = format!("table \"{}\" has ceased to be available since the write", table.name);
             return Err(SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message));
         }
+        written.check_generated(table)?;
         if let Some(known) = self.tables.get(&(written.id, is_tentative)) {
             return Ok(known.clone());
         }

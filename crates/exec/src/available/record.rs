@@ -57,6 +57,9 @@ pub(super) struct TableRecord {
     /// write.
     #[prost(fixed32, tag = "8")]
     pub(super) triggers: u32,
+    /// The generated columns, whose values the rows leave to the turn. Only in a guarded write.
+    #[prost(uint32, repeated, tag = "9")]
+    pub(super) generated: Vec<u32>,
 }
 
 /// Values by column id. Columns that a write leaves alone take no room, however large they are.
@@ -192,6 +195,16 @@ impl TableRecord {
     /// `true` if the table has been available ever since the write.
     pub(super) fn fits(&self, table: &TableDesc) -> bool {
         table.stamps_ordinal().is_some_and(|at| table.columns[at].id.0 == self.stamps)
+    }
+
+    /// 55000 if a column has lost the expression that was to compute its values.
+    pub(super) fn check_generated(&self, table: &TableDesc) -> Result<()> {
+        let lost = table.columns.iter().find(|c| !c.generated && self.generated.contains(&c.id.0));
+        let Some(column) = lost.filter(|_| self.rows.iter().any(|row| row.values_left().is_some())) else {
+            return Ok(());
+        };
+        let message = format!("column \"{}\" has ceased to be generated since the write", column.name);
+        Err(SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message))
     }
 }
 
