@@ -36,4 +36,5 @@ pub(crate) use listing::{conflict_rows, table_rows};
 pub use reconcile::{Merged, Reconciler};
 pub(crate) use rights::UsedRights;
 pub(crate) use stamping::Stamping;
+pub(crate) use table::check_sets;
 pub use turn::Turn;

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use meridian_available::merge::RowStamps;
 use meridian_available::{Origin, Stamp};
 use meridian_catalog::{MergeRule, TableDesc};
-use meridian_datum::{ArrayValue, Datum, Result, SqlError};
+use meridian_datum::{ArrayValue, DataType, Datum, Result, SqlError};
 use meridian_plan::same_value;
 use meridian_types::Timestamp;
 
@@ -41,6 +41,8 @@ pub(crate) struct Stamping {
     pub(super) key: Vec<usize>,
     key_ids: Vec<u32>,
     pub(super) columns: Vec<MergedColumn>,
+    /// The ordinals of the columns that have MERGE SET and a domain over an array.
+    pub(crate) sets_of_domains: Vec<usize>,
 }
 
 impl Stamping {
@@ -53,9 +55,11 @@ impl Stamping {
                 let rule = table.merge_rule(c.id).unwrap_or_default();
                 MergedColumn { ordinal, id: c.id.0, rule, name: c.name.clone() }
             });
-        let columns = merged.collect();
+        let columns: Vec<MergedColumn> = merged.collect();
+        let sets = columns.iter().filter(|column| column.rule == MergeRule::Set).map(|column| column.ordinal);
+        let sets_of_domains = sets.filter(|at| matches!(table.columns[*at].ty, DataType::User(_))).collect();
         let key_ids = key.iter().map(|at| table.columns[*at].id.0).collect();
-        Some(Arc::new(Stamping { ordinal, key, key_ids, columns }))
+        Some(Arc::new(Stamping { ordinal, key, key_ids, columns, sets_of_domains }))
     }
 
     pub(super) fn key_values(&self, row: &[Datum]) -> Values {
@@ -82,7 +86,7 @@ impl Stamping {
         let moves = old.is_some_and(|old| !self.key.iter().all(|at| same_value(&old[*at], &new[*at])));
         let is_open = stmt.deferred.is_tentative();
         // A row with another key is another row, unless a tentative write takes it there.
-        let old = old.filter(|_| is_open || !moves);
+        let (old, moved) = if is_open || !moves { (old, None) } else { (None, old) };
         let before = old.map(|old| stamps_in(&old[self.ordinal])).transpose()?;
         let (stamp, is_tentative) =
             next_stamp(stmt, before.as_ref().map(RowStamps::newest).unwrap_or_default())?;
@@ -107,6 +111,14 @@ impl Stamping {
             if let Some(old) = old {
                 intent.assign(column, &old[at]);
             }
+        }
+        if let Some(moved) = moved {
+            // Only an assignment settles siblings, so they follow their row to its new key.
+            stamps.siblings = stamps_in(&moved[self.ordinal])?.siblings;
+            stamps.siblings.retain(|(id, _), _| {
+                let at = self.columns.iter().find(|column| column.id == *id).map(|column| column.ordinal);
+                at.is_some_and(|at| !assigned.contains(&at) && same_value(&moved[at], &new[at]))
+            });
         }
         new[self.ordinal] = stamps_value(stamps, is_tentative);
         intent.put(&mut new[self.ordinal])

@@ -17,6 +17,7 @@ use super::reconcile::bounded;
 use super::record::{RowRecord, Values, stamps_value, value_bytes, value_of};
 use super::stamping::{MergedColumn, Stamping, exceeds, merge_sets};
 use super::turn::Turn;
+use crate::changes::Written;
 use crate::context::Statement;
 use crate::dml::{self, TableRow, Target};
 use crate::eval::Row;
@@ -100,6 +101,37 @@ pub(super) async fn evaluate(stmt: &Statement, e: &Expr, values: &[Datum]) -> Re
         ctx.scope_with(&resolved).datum(e, row)
     })
     .await
+}
+
+/// Checks sets against their domains. The statement has checked them before they were sorted and lost their duplicates.
+pub(crate) async fn check_sets(
+    stmt: &Statement,
+    table: &TableDesc,
+    layout: &Stamping,
+    rows: Written<'_>,
+) -> Result<()> {
+    let (old, new): (&[TableRow], &[TableRow]) = match rows {
+        Written::Inserted(new) => (&[], new),
+        Written::Updated(old, new) => (old, new),
+        Written::Deleted(_) => return Ok(()),
+    };
+    for &at in &layout.sets_of_domains {
+        let changed: Vec<usize> = (0..new.len())
+            .filter(|n| old.get(*n).is_none_or(|old| !same_value(&old[at], &new[*n][at])))
+            .collect();
+        if changed.is_empty() {
+            continue;
+        }
+        let fit = with_context(stmt, |ctx| {
+            plan_merge(ctx, &stmt.authority(), &table.columns[at], MergeRule::Last)
+        })?;
+        for number in changed {
+            let (ctx, values) = (stmt.ctx(), [Datum::Null, new[number][at].clone(), Datum::Null]);
+            let resolved = ctx.resolve_row([&fit], Row::Values(&values)).await?;
+            ctx.scope_with(&resolved).datum(&fit, Row::Values(&values))?;
+        }
+    }
+    Ok(())
 }
 
 /// The rows that a write comes to at its turn.

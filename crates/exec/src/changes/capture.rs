@@ -96,6 +96,9 @@ impl Statement {
             if let (Written::Updated(old, new), None) = (rows, &self.turn) {
                 old.iter().zip(new).try_for_each(|(old, new)| stamping.check_directions(old, new))?;
             }
+            if self.turn.is_none() && !stamping.sets_of_domains.is_empty() {
+                Box::pin(crate::available::check_sets(self, table, stamping, rows)).await?;
+            }
             // Subscribers hear of a tentative write when it is committed.
             if let Some(rights) = self.deferred.used_rights() {
                 return rights.note(self, table, stamping, rows);
