@@ -154,7 +154,7 @@ impl<'a> TableTurn<'a> {
         }
         self.merge(row, Change { key: &row.key, old: &row.old, new: &row.new, seen }, &mut merged).await?;
         if !row.moves_to.is_empty() {
-            merger.move_row(&mut merged, &row.moves_to, self.write.is_guarded)?;
+            merger.move_row(&mut merged, &row.key, &row.moves_to, self.write.is_guarded)?;
             merger.check_key(self.stmt, &merged.row).await?;
         }
         merger.finish(merged, self.turn)

@@ -233,11 +233,18 @@ impl TableMerger {
     }
 
     /// Gives a row another key. With `keeps_first`, its stamps remember the key of its insertion.
-    pub(super) fn move_row(&self, current: &mut Current, to: &Values, keeps_first: bool) -> Result<()> {
-        let from = self.layout.key_values(&current.row);
+    ///
+    /// `from` has the write's spelling. The row's own may differ between a copy and the committer.
+    pub(super) fn move_row(
+        &self,
+        current: &mut Current,
+        from: &Values,
+        to: &Values,
+        keeps_first: bool,
+    ) -> Result<()> {
         // Another spelling of the same key is no move.
-        if keeps_first && self.key(&from)? != self.key(to)? {
-            let [from, to] = [&from, to].map(|key| key.values().flatten().copied().collect::<Vec<u8>>());
+        if keeps_first && self.key(from)? != self.key(to)? {
+            let [from, to] = [from, to].map(|key| key.values().flatten().copied().collect::<Vec<u8>>());
             current.stamps.move_key(&from, &to);
         }
         current.row = self.fill(std::mem::take(&mut current.row), to)?;
