@@ -3,8 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use meridian_catalog::{
-    Authority, CatalogSnapshot, ColumnId, Object, ObjectId, Privileges, RoleId, TableDesc, ViewDesc,
-    permission_denied,
+    Authority, CatalogSnapshot, ColumnId, Object, ObjectId, Privileges, RoleId, TableDesc, TriggerDesc,
+    ViewDesc, permission_denied,
 };
 use meridian_datum::{Datum, Result, SqlError, SqlState};
 use meridian_plan::needs::{Access, Need};
@@ -306,6 +306,17 @@ impl Authors {
 
     pub(super) fn of_row(&self, table: &TableDesc, identity: &Values) -> Vec<u32> {
         self.by_row.get(&(table.id.0, identity.clone())).into_iter().flatten().copied().collect()
+    }
+
+    /// `true` if the trigger was enabled for one of the transaction's statements.
+    pub(super) fn may_have_fired(&self, trigger: &TriggerDesc) -> bool {
+        self.all.iter().any(|author| trigger.enabled.holds_for(author.is_replica))
+    }
+
+    /// `true` if a statement has updated the row, whatever the transaction has done to it afterwards.
+    pub(super) fn have_updated(&self, row: &RowRecord) -> bool {
+        let mut authors = row.authors.iter().filter_map(|at| self.all.get(*at as usize));
+        authors.any(|author| author.has_used(Privileges::UPDATE))
     }
 
     /// The authors for the write's record.

@@ -188,6 +188,9 @@ impl Differences<'_> {
                 .and_then(|old| layout.combined_sum(old)),
             ..RowRecord::default()
         };
+        if let Some(upsert) = &mut row.upsert {
+            upsert.has_stand_in &= self.form == WriteForm::Guarded;
+        }
         row.seen.iter_mut().flat_map(|seen| &mut seen.siblings).for_each(|sibling| sibling.value.clear());
         for column in columns() {
             let entry = |row: &[Datum]| (column.id, value_bytes(&row[column.ordinal]));
@@ -245,12 +248,11 @@ impl Differences<'_> {
             return Err(SqlError::internal("a row has moved from a key that the snapshot lacks"));
         }
         let triggers = stmt.catalog.triggers(self.table);
-        let has = |event| {
-            triggers.iter().any(|t| t.enabled.holds_for(stmt.session.is_replica()) && t.is_about(event))
-        };
+        let has = |event| triggers.iter().any(|t| authors.may_have_fired(t) && t.is_about(event));
         for row in rows.iter_mut().filter(|_| authors.triggers_have_written) {
             row.has_triggered = row.inserts && has(TriggerEvent::Insert)
                 || row.deletes && has(TriggerEvent::Delete)
+                || row.deletes && authors.have_updated(row) && has(TriggerEvent::Update)
                 || !row.inserts && !row.deletes && has(TriggerEvent::Update);
         }
         Ok(rows)

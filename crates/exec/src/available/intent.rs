@@ -42,6 +42,9 @@ pub(super) struct Upsert {
     /// The columns that later statements have assigned, with their inserted values if their rules combine values.
     #[prost(btree_map = "uint32, bytes", tag = "5")]
     pub(super) later: Values,
+    /// A combining column gets the proposed value, since SET has none without the real row. Only in a guarded write.
+    #[prost(bool, tag = "6")]
+    pub(super) has_stand_in: bool,
 }
 
 /// Old and new values of columns.
@@ -131,7 +134,7 @@ pub(crate) async fn mark_upserts(
             let sets =
                 if filter.is_some() { None } else { set_values(target, layout, assignments, row).await? };
             (upsert.updates, upsert.refuses) = (true, sets.is_none());
-            upsert.sets = sets.unwrap_or_default();
+            (upsert.sets, upsert.has_stand_in) = sets.unwrap_or_default();
         }
         Intent { upsert: Some(upsert), ..Intent::default() }.put(&mut row[layout.ordinal])?;
     }
@@ -139,13 +142,13 @@ pub(crate) async fn mark_upserts(
 }
 
 /// Evaluates SET over a row of NULLs whose counters are 0. A value that needs the real row is replaced by the proposed
-/// one. `None` if SET fails, or changes the key.
+/// one. `None` if SET fails, or changes the key. The flag is [`Upsert::has_stand_in`].
 async fn set_values(
     target: &Target<'_>,
     layout: &Stamping,
     assignments: &[(usize, Expr)],
     proposed: &[Datum],
-) -> Result<Option<Values>> {
+) -> Result<Option<(Values, bool)>> {
     let table: &TableDesc = &target.plan.table;
     let mut both = vec![Datum::Null; proposed.len()];
     for column in layout.columns.iter().filter(|column| column.rule == MergeRule::Counter) {
@@ -153,8 +156,12 @@ async fn set_values(
     }
     layout.key.iter().for_each(|at| both[*at] = proposed[*at].clone());
     both.extend_from_slice(proposed);
-    let mut sets = Values::new();
+    let (mut sets, mut has_stand_in) = (Values::new(), false);
     for (at, e) in assignments {
+        // `SET v = t.v` keeps the value of any row that it meets.
+        if matches!(e, Expr::Column { index, .. } if index == at) {
+            continue;
+        }
         let column = layout.columns.iter().find(|column| column.ordinal == *at);
         let is_known = |read: usize| {
             read >= proposed.len()
@@ -163,11 +170,12 @@ async fn set_values(
         };
         let needs_row = e.any(&mut |e| matches!(e, Expr::Column { index, .. } if !is_known(*index)));
         // The statement has inserted its row, so SET must have no effects.
-        let value = if needs_row || e.is_volatile() || e.has_subquery() {
+        let needs_replay = needs_row || e.is_volatile() || e.has_subquery();
+        let value = if needs_replay {
             None
         } else {
             match evaluate(target, e, &both).await {
-                Err(error) if matches!(error.state.class(), "22" | "23" | "P0") => return Ok(None),
+                Err(error) if is_of_values(&error) => return Ok(None),
                 // NULL would add nothing to a combined value, although SET computes one for a real row.
                 value => Some(value?)
                     .filter(|value| !value.is_null() || !column.is_some_and(MergedColumn::combines)),
@@ -179,15 +187,25 @@ async fn set_values(
             (Some(column), Some(value)) if !is_proposed || value.is_null() => {
                 sets.insert(column.id, value_bytes(&value));
             }
-            (Some(column), _) if !proposed[*at].is_null() => {
+            (Some(column), value) if !proposed[*at].is_null() => {
+                has_stand_in |= value.is_none() && column.combines();
                 sets.insert(column.id, Vec::new());
             }
             // SET has a value that only a replay could compute, and the proposed row has none in its place.
-            (Some(column), None) if !column.combines() && !reads(e, proposed.len() + at) => return Ok(None),
+            (Some(_), None) if needs_replay && !reads(e, proposed.len() + at) => return Ok(None),
             _ => {}
         }
     }
-    Ok(Some(sets))
+    Ok(Some((sets, has_stand_in)))
+}
+
+/// `true` for an error that other values need not cause. A function can raise any SQLSTATE.
+fn is_of_values(error: &SqlError) -> bool {
+    match error.state.class() {
+        "22" | "23" | "P0" => true,
+        "08" | "40" | "53" | "57" => false,
+        _ => error.context.is_some() && !error.is_conflict,
+    }
 }
 
 fn reads(e: &Expr, column: usize) -> bool {

@@ -99,7 +99,7 @@ impl TableTurn<'_> {
         let has_met = !set.new.is_empty() || !later.new.is_empty();
         self.findings.own_rows.note(self.merger.table(), &new, &[&set.new, &later.new], has_met);
         self.replace(row, current, new, out);
-        if !upsert.updates || row.has_triggered {
+        if !upsert.updates || row.has_triggered || upsert.has_stand_in {
             self.list(if upsert.updates { MERGED } else { SKIPPED }, row);
         }
         Ok(())
