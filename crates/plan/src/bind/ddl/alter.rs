@@ -6,7 +6,7 @@ use sqlparser::ast;
 
 use super::DdlBinder;
 use super::alter_order::{fold_validations, in_binding_order};
-use super::alter_rename::{free_row_id, generated_over, rename_column};
+use super::alter_rename::{free_row_id, generated_over, rename_column, renamed};
 use super::column::refuse_system_name;
 use super::parameters::check_parameter;
 use super::stored::{plain_ident, reads_column};
@@ -46,7 +46,9 @@ impl DdlBinder<'_> {
             return self.alter_command(name, false, &AlterSyntax::SetParameters(reset));
         }
         a.actions.iter().try_for_each(|op| super::typed_table::refuse_own_columns(&table, op))?;
-        self.alter_with_tables_below(table, &fold_validations(&a.actions), a.table.only)
+        let ddl = self.alter_with_tables_below(table, &fold_validations(&a.actions), a.table.only)?;
+        let cascade = a.actions.iter().any(|op| matches!(op, TableAction::DropColumn { cascade: true, .. }));
+        self.with_sequence_users(ddl, cascade)
     }
 
     /// Binds the actions for a table, and for its partitions or descendants.
@@ -96,6 +98,13 @@ impl DdlBinder<'_> {
                 }
                 _ => self.alter_action(table, op, &mut d, &mut actions)?,
             }
+        }
+        if table.notes.skips_keys && actions.iter().any(|a| matches!(a, AlterAction::AddForeignKey(_))) {
+            let message = format!(
+                "writes to table \"{}\" skip the new foreign key too, until ENABLE TRIGGER ALL",
+                table.name
+            );
+            self.effects.tell(SqlState::WARNING, message);
         }
         super::users::drop_users_once(actions.iter_mut());
         super::row_region::check_region_stays(table, &actions)?;
@@ -354,8 +363,13 @@ impl DdlBinder<'_> {
                 "primary keys cannot use NULLS NOT DISTINCT indexes",
             ));
         }
-        self.primary_key(Some(name), &key, &storing, d)?;
+        self.primary_key(Some(name.clone()), &key, &storing, d)?;
         out.push(AlterAction::DropUnique { index: index.id });
+        for hint in [Hint::Identity, Hint::Clustered] {
+            let is_stated = out.iter().any(|a| matches!(a, AlterAction::SetHint(_, own, _) if *own == hint));
+            let value = table.hint(&NamedPart::Index(index.name.clone()), hint).filter(|_| !is_stated);
+            d.set_hint(&NamedPart::Index(name.clone()), hint, value.cloned());
+        }
         flush_constraints(table, d, out)
     }
 
@@ -477,7 +491,7 @@ impl DdlBinder<'_> {
             }
             out.extend(dropped);
         }
-        let (indexes, checks) = self.users_of_column(table, ordinal)?;
+        let (indexes, checks) = self.users_of_dropped_column(table, ordinal)?;
         for index in &indexes {
             self.drop_keys_on(table, Some(&AlterAction::DropUnique { index: *index }), cascade, out)?;
         }
@@ -488,6 +502,33 @@ impl DdlBinder<'_> {
         (d.columns[ordinal].hidden, d.columns[ordinal].is_virtual) = (true, false);
         out.push(AlterAction::DropColumn { column: ordinal, indexes, checks });
         Ok(())
+    }
+
+    /// The indexes and checks that go with a column. A check of the whole row stays.
+    ///
+    /// # Errors
+    /// 0A000 for an index of the whole row, whose entries would change.
+    pub(super) fn users_of_dropped_column<'t>(
+        &mut self,
+        table: &'t TableDesc,
+        ordinal: usize,
+    ) -> Result<(Vec<IndexId>, Vec<&'t CheckDesc>)> {
+        let column = &table.columns[ordinal];
+        let lacks_name = |text: &str| matches!(renamed(text, &column.name, &column.name), Ok(None));
+        let (indexes, mut checks) = self.users_of_column(table, ordinal)?;
+        checks.retain(|check| !lacks_name(&check.expr));
+        for index in indexes.iter().filter_map(|id| table.index(*id)) {
+            let mut texts =
+                index.expressions.iter().map(|e| e.text.as_str()).chain(index.predicate.as_deref());
+            let is_stored =
+                index.columns.iter().any(|c| c.column == column.id) || index.storing.contains(&column.id);
+            if !is_stored && texts.all(lacks_name) {
+                let what = format!("dropping a column while index \"{}\" reads the whole row", index.name);
+                return Err(SqlError::unsupported(what)
+                    .with_hint("Drop the index first, and create it again afterwards."));
+            }
+        }
+        Ok((indexes, checks))
     }
 
     /// The indexes and checks that depend on a column.
@@ -612,6 +653,7 @@ impl DdlBinder<'_> {
             }
             ColumnChange::SetDefault(value) => {
                 let default = self.default_text(value, &d.columns[column])?;
+                d.columns[column].default.clone_from(&default);
                 out.push(AlterAction::SetDefault { column, default });
             }
             ColumnChange::DropDefault => {

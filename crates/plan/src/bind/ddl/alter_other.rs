@@ -175,9 +175,9 @@ fn unfit(index: &IndexDesc) -> Option<String> {
     if index.predicate.is_some() {
         return Some(format!("\"{name}\" is a partial index"));
     }
-    let at = index
-        .columns
-        .iter()
-        .position(|c| c.direction == Direction::Descending || c.nulls_apart || c.class.is_some())?;
+    let at = index.columns.iter().position(|c| {
+        let has_other_collation = c.collation.is_some_and(|collation| collation.is_named);
+        c.direction == Direction::Descending || c.nulls_apart || c.class.is_some() || has_other_collation
+    })?;
     Some(format!("index \"{name}\" column number {} does not have default sorting behavior", at + 1))
 }

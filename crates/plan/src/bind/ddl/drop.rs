@@ -395,7 +395,7 @@ impl DdlBinder<'_> {
         }
         let keys = table.foreign_keys.iter().filter(|k| k.columns.contains(&column));
         parts.extend(keys.map(|k| (id, Part::Constraint(k.oid))));
-        let (indexes, checks) = self.users_of_column(table, table.ordinal(column))?;
+        let (indexes, checks) = self.users_of_dropped_column(table, table.ordinal(column))?;
         for (child, key) in self.ctx.snapshot.keys_to(table.id) {
             if table.key_for(key, &key.referenced).is_some_and(|index| indexes.contains(&index.id)) {
                 parts.push((child.id.into(), Part::Constraint(key.oid)));

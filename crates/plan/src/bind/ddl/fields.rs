@@ -126,6 +126,9 @@ impl DdlBinder<'_> {
                 .iter()
                 .any(|a| matches!(a, TableAction::DropColumn { column, .. } if name_of(column) == f.name))
         };
+        for field in fields.iter().filter(|field| is_dropped(field)) {
+            self.refuse_field_drop(&self.with_types_over(id), &field.name)?;
+        }
         self.without_fields(id, fields, &is_dropped)
     }
 

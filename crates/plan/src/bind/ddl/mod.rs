@@ -67,6 +67,7 @@ mod routine;
 mod row_region;
 mod schema;
 mod sequence;
+mod sequence_users;
 mod sql_body;
 mod statement;
 mod statistics;

@@ -151,6 +151,9 @@ impl DdlBinder<'_> {
                 }
                 meant.retain(|t| t.is_of_rows);
                 let mut changes = self.switch_below(&table, &meant, *only);
+                if *with_keys && *enabled != Enabled::Never && who.is_superuser() {
+                    self.resume_keys(&table, *only, &mut changes);
+                }
                 if !changes.is_empty() {
                     changes.push(changed(&table, notes));
                     return Ok(Ddl::Several(changes));
@@ -177,6 +180,35 @@ impl DdlBinder<'_> {
             (notes.switched != partition.notes.switched).then(|| changed(partition, notes))
         };
         below.into_iter().filter_map(change).collect()
+    }
+
+    /// Adds the changes to other tables that `ENABLE TRIGGER ALL` needs for foreign keys to be checked again. A table's
+    /// switch covers all of its partitions, so that of an ancestor moves down to those that stay disabled.
+    fn resume_keys(&self, table: &TableRef, is_only: bool, changes: &mut Vec<Ddl>) {
+        let snapshot = self.ctx.snapshot;
+        let mut set = |other: &TableRef, skips_keys: bool| {
+            for change in changes.iter_mut() {
+                if let Ddl::Triggers { table: id, skips_keys: own, .. } = change
+                    && *id == ObjectId::from(other.id)
+                {
+                    *own = skips_keys;
+                    return;
+                }
+            }
+            if other.id != table.id && other.notes.skips_keys != skips_keys {
+                changes.push(changed(other, Notes { skips_keys, ..other.notes.clone() }));
+            }
+        };
+        let ancestors = snapshot.partition_ancestors(table);
+        for above in ancestors.iter().filter(|above| above.notes.skips_keys) {
+            for other in snapshot.partition_tree(above.id) {
+                set(other, true);
+            }
+        }
+        let below = if is_only { Vec::new() } else { snapshot.partition_tree(table.id) };
+        for other in ancestors.into_iter().chain(below) {
+            set(other, false);
+        }
     }
 
     /// The ancestor of a partition that has a row trigger of this name.

@@ -21,6 +21,12 @@ pub(super) fn mentions(text: &str, word: &str) -> bool {
         .any(|(at, _)| !text[..at].ends_with(is_letter) && !text[at + word.len()..].starts_with(is_letter))
 }
 
+/// `true` if a stored expression selects a field of this name.
+fn selects_field(text: &str, name: &str) -> bool {
+    let field = format!(").{}", meridian_catalog::quote_ident(name));
+    text.match_indices(&field).any(|(at, _)| !text[at + field.len()..].starts_with(is_letter))
+}
+
 impl DdlBinder<'_> {
     fn routines_using(&self, id: ObjectId) -> impl Iterator<Item = &RoutineDesc> {
         let snapshot = self.ctx.snapshot;
@@ -89,10 +95,7 @@ impl DdlBinder<'_> {
         };
         let sources = self.with_dependents(id, has_values);
         let users = sources.iter().flat_map(|id| snapshot.users(*id)).map(|user| user.from.0);
-        let field = format!(").{}", meridian_catalog::quote_ident(name));
-        let selects = |text: &&str| {
-            text.match_indices(&field).any(|(at, _)| !text[at + field.len()..].starts_with(is_letter))
-        };
+        let selects = |text: &&str| selects_field(text, name);
         let mut users = users.filter(|user| *user != id);
         let Some(user) = users.find(|user| self.expressions_of(*user).iter().any(selects)) else {
             return Ok(());
@@ -102,6 +105,34 @@ impl DdlBinder<'_> {
             format!("cannot rename field \"{name}\" because an expression of {user} has it by name");
         Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message)
             .with_hint("Drop the definition that has the expression, and create it again after the rename."))
+    }
+
+    /// Refuses to drop a field while a default, a check, an index or a trigger may have a constant or a ROW of one of
+    /// the `types`. Their texts have the fields by position, so the later fields would get other values.
+    /// A domain's check may also have the field by name.
+    pub(super) fn refuse_field_drop(&self, types: &[ObjectId], name: &str) -> Result<()> {
+        let snapshot = self.ctx.snapshot;
+        let has_row = |text: &str| ["ROW(", "'(", "'{\"(", "'{("].iter().any(|start| text.contains(*start));
+        let needs_field = |(id, part): &(ObjectId, Part)| match (snapshot.object(*id), part) {
+            (Some(Object::Routine(routine)), _) => {
+                routine.parameters.iter().filter_map(|p| p.default.as_deref()).any(has_row)
+            }
+            (Some(Object::Type(ty)), _) => ty.domain().is_some_and(|domain| {
+                domain.default.as_deref().is_some_and(has_row)
+                    || domain.checks.iter().any(|c| has_row(&c.expr) || selects_field(&c.expr, name))
+            }),
+            (None, Part::Default(_) | Part::Constraint(_) | Part::Index(_) | Part::Trigger(_)) => {
+                self.expressions_of(*id).into_iter().any(has_row)
+            }
+            _ => false,
+        };
+        // The list also has the tables with columns of these types.
+        let types = types.iter().filter(|id| snapshot.object(**id).is_some());
+        let mut users = types.flat_map(|id| snapshot.users(*id)).map(|user| user.from);
+        let Some(user) = users.find(needs_field) else { return Ok(()) };
+        let what =
+            format!("dropping a field while {} has it, or a constant of its type,", self.describe(user));
+        Err(SqlError::unsupported(what).with_hint("Drop that definition, and create it again afterwards."))
     }
 
     /// The stored expressions of a table, a view or a domain.

@@ -262,7 +262,11 @@ fn descending(
             AlterAction::AddColumn { column, .. } | AlterAction::DropPrimaryKey { row_id: column, .. } => {
                 added.push(&column.name)
             }
-            AlterAction::AddPrimaryKey { index } => {
+            // A deferrable or temporal primary key is an index of its own.
+            AlterAction::AddPrimaryKey { index } | AlterAction::AddUnique { index }
+                if matches!(action, AlterAction::AddPrimaryKey { .. })
+                    || index.excluded.is_some_and(meridian_catalog::Excluded::is_primary) =>
+            {
                 let names: Vec<&String> =
                     table.columns.iter().map(|c| &c.name).chain(added.iter().copied()).collect();
                 let columns = index.columns.iter().map(|(ordinal, _)| plain_ident(names[*ordinal]));

@@ -4,7 +4,7 @@
 //! as in the parent. All changes take effect together.
 
 use meridian_catalog::{CatalogSnapshot, ForeignKeyDesc, Hint, IndexId, TableRef, Timing};
-use meridian_datum::{Result, SqlError, SqlState};
+use meridian_datum::{PostgresVersion, Result, SqlError, SqlState};
 use sqlparser::ast;
 
 use super::constraints::{has_primary_key, name_checks_apart};
@@ -47,21 +47,14 @@ impl DdlBinder<'_> {
         let snapshot = self.ctx.snapshot;
         let below: Vec<TableRef> = snapshot.partition_tree(table.id).into_iter().cloned().collect();
         if is_only && !below.is_empty() {
-            operations.iter().try_for_each(|op| refuse_only(&table, &below, op))?;
+            operations.iter().try_for_each(|op| refuse_only(&table, &below, op, self.postgres_version()))?;
             operations.iter().try_for_each(|op| self.refuse_identity(op, "only the partitioned table"))?;
         }
         let mut actions = self.alter_actions(&table, operations)?;
         name_checks_apart(&table, &below, operations, &mut actions);
         self.check_new_keys(&table, &actions)?;
-        // The partitions have the rows, so a foreign key is validated there even with ONLY.
-        let validates_key = |op: &TableAction| match op {
-            TableAction::ValidateConstraint { name } => {
-                table.foreign_keys.iter().any(|key| key.name == *name)
-            }
-            _ => false,
-        };
         let passed: Vec<TableAction> =
-            operations.iter().filter(|op| !is_only || validates_key(op)).cloned().collect();
+            operations.iter().filter(|op| !is_only || ignores_only(&table, op)).cloned().collect();
         let (root, mut changes) = (table.id, Vec::new());
         for partition in below.iter().filter(|_| !passed.is_empty()) {
             passed.iter().try_for_each(|op| refuse_key(partition, op))?;
@@ -320,9 +313,7 @@ impl DdlBinder<'_> {
                         None => false,
                     }
                 }
-                TableAction::RenameConstraint { from, .. } => {
-                    partition.checks.iter().any(|c| c.name == *from)
-                }
+                TableAction::RenameConstraint { from, .. } => shares_check(root, partition, from),
                 TableAction::ValidateConstraint { name } => {
                     *name = own_key(root, partition, name).unwrap_or_else(|| name.clone());
                     let name = name.as_str();
@@ -364,7 +355,7 @@ impl DdlBinder<'_> {
         let index = root.all_indexes().find(|i| i.name == name && i.constraint_oid.is_some());
         let Some(index) = index else {
             return own_key(root, partition, name)
-                .or_else(|| partition.check_named(name).map(|check| check.name.clone()));
+                .or_else(|| shares_check(root, partition, name).then(|| name.to_owned()));
         };
         self.index_below(root, index.id, partition).and_then(|id| Some(partition.index(id)?.name.clone()))
     }
@@ -438,6 +429,21 @@ impl DdlBinder<'_> {
             }
         }
         Ok(all)
+    }
+}
+
+/// `true` if a partition has a check of this name from `root`. It may also have checks of its own, with any other name.
+fn shares_check(root: &TableRef, partition: &TableRef, name: &str) -> bool {
+    root.check_named(name).is_some() && partition.check_named(name).is_some()
+}
+
+/// `true` if an action reaches the partitions even with ONLY: their keys and indexes are parts of the table's.
+fn ignores_only(table: &TableRef, op: &TableAction) -> bool {
+    match op {
+        TableAction::ValidateConstraint { name }
+        | TableAction::AlterConstraint { name, .. }
+        | TableAction::DropConstraint { name, .. } => table.check_named(name).is_none(),
+        _ => false,
     }
 }
 
@@ -535,11 +541,25 @@ fn mentions(text: &str, name: &str) -> bool {
 }
 
 /// Refuses ONLY for an action that must also apply to the partitions.
-fn refuse_only(table: &TableRef, below: &[TableRef], op: &TableAction) -> Result<()> {
+fn refuse_only(
+    table: &TableRef,
+    below: &[TableRef],
+    op: &TableAction,
+    version: PostgresVersion,
+) -> Result<()> {
     let has_nulls = |column: &ast::Ident| {
         below.iter().any(|partition| partition.visible_column(&name_of(column)).is_some_and(|c| c.nullable))
     };
     let message = match op {
+        TableAction::DropConstraint { name, .. } if !version.is_18() && table.check_named(name).is_some() => {
+            "cannot remove constraint from only the partitioned table when partitions exist"
+        }
+        TableAction::AlterColumn { change: ColumnChange::DropNotNull, .. } if !version.is_18() => {
+            "cannot remove constraint from only the partitioned table when partitions exist"
+        }
+        TableAction::AlterConstraint { .. } if version.is_18() => {
+            "constraint must be altered in child tables too"
+        }
         TableAction::RenameConstraint { from, .. } if table.check_named(from).is_some() => {
             "inherited constraint must be renamed in child tables too"
         }
