@@ -5,8 +5,9 @@ use std::borrow::Cow;
 use super::json_access::Document;
 use crate::datum::Datum;
 use crate::error::{Result, SqlError};
+use crate::format::json::{Lexer, Token};
 use crate::format::quote_json;
-use crate::jsonb::parse::{Written, unescaped};
+use crate::jsonb::parse::unescaped;
 use crate::jsonb::{Kind, Node, Value};
 
 /// What is given each text.
@@ -26,19 +27,33 @@ impl Leaves {
     pub(crate) const STRINGS: Leaves = Leaves { strings: true, numbers: false, booleans: false, keys: false };
 }
 
-fn each<'a, D: Document<'a>>(document: D, leaves: Leaves, take: EachString<'_>) -> Result<()> {
+/// Calls `visit` for each token of a `json`, with its text and `true` for a key. It does not recurse, because a `json`
+/// may be nested to any depth.
+fn each_token(json: &Datum, mut visit: impl FnMut(Token, &str, bool) -> Result<()>) -> Result<()> {
+    let text = json.as_str().unwrap_or_default();
+    let mut lexer = Lexer::new(text);
+    loop {
+        let token = lexer.token()?;
+        if token == Token::End {
+            return Ok(());
+        }
+        visit(token, lexer.shown(), text[lexer.at()..].trim_ascii_start().starts_with(':'))?;
+    }
+}
+
+fn each(document: Node<'_>, leaves: Leaves, take: EachString<'_>) -> Result<()> {
     let counts = match document.kind() {
         Kind::Object => {
-            for (key, value) in document.members()? {
+            for (key, value) in document.members() {
                 if leaves.keys {
-                    take(&key);
+                    take(key);
                 }
                 each(value, leaves, take)?;
             }
             false
         }
         Kind::Array => {
-            document.items().into_iter().try_for_each(|item| each(item, leaves, take))?;
+            document.items().try_for_each(|item| each(item, leaves, take))?;
             false
         }
         Kind::String => leaves.strings,
@@ -46,7 +61,7 @@ fn each<'a, D: Document<'a>>(document: D, leaves: Leaves, take: EachString<'_>) 
         Kind::Bool(_) => leaves.booleans,
         Kind::Null => false,
     };
-    if counts && let Some(text) = document.text()?.as_str() {
+    if counts && let Some(text) = Document::text(document)?.as_str() {
         take(text);
     }
     Ok(())
@@ -56,7 +71,20 @@ fn each<'a, D: Document<'a>>(document: D, leaves: Leaves, take: EachString<'_>) 
 pub(crate) fn each_string(json: &Datum, leaves: Leaves, take: EachString<'_>) -> Result<()> {
     match json {
         Datum::Jsonb(_) => each(<Node<'_> as Document<'_>>::of(json), leaves, take),
-        _ => each(<Written<'_> as Document<'_>>::of(json), leaves, take),
+        _ => each_token(json, |token, text, is_key| {
+            let counts = match token {
+                Token::String if is_key => leaves.keys,
+                Token::String => leaves.strings,
+                Token::Scalar if matches!(text, "true" | "false") => leaves.booleans,
+                Token::Scalar => leaves.numbers && text != "null",
+                _ => false,
+            };
+            if counts {
+                let text = if token == Token::String { unescaped(text)? } else { Cow::Borrowed(text) };
+                take(&text);
+            }
+            Ok(())
+        }),
     }
 }
 
@@ -92,40 +120,19 @@ fn changed<'a>(node: Node<'a>, change: &dyn Fn(&str) -> String) -> Value<'a> {
     }
 }
 
-fn write_changed(json: Written<'_>, change: &dyn Fn(&str) -> String, out: &mut String) -> Result<()> {
-    let (open, close) = match json.kind() {
-        Kind::Object => ('{', '}'),
-        Kind::Array => ('[', ']'),
-        Kind::String => {
-            quote_json(&change(&unescaped(json.0)?), out);
-            return Ok(());
-        }
-        _ => {
-            out.push_str(json.0);
-            return Ok(());
-        }
-    };
-    out.push(open);
-    for (i, (key, value)) in json.parts().into_iter().enumerate() {
-        if i > 0 {
-            out.push(',');
-        }
-        if let Some(key) = key {
-            quote_json(&unescaped(key)?, out);
-            out.push(':');
-        }
-        write_changed(value, change, out)?;
-    }
-    out.push(close);
-    Ok(())
-}
-
 /// The document with other strings as values.
 pub(crate) fn changed_strings(json: &Datum, change: &dyn Fn(&str) -> String) -> Result<Datum> {
     if let Datum::Jsonb(_) = json {
         return changed(<Node<'_> as Document<'_>>::of(json), change).finish().map(Datum::Jsonb);
     }
     let mut out = String::new();
-    write_changed(<Written<'_> as Document<'_>>::of(json), change, &mut out)?;
+    each_token(json, |token, text, is_key| {
+        match token {
+            Token::String if is_key => quote_json(&unescaped(text)?, &mut out),
+            Token::String => quote_json(&change(&unescaped(text)?), &mut out),
+            _ => out.push_str(text),
+        }
+        Ok(())
+    })?;
     Ok(Datum::from(out))
 }
