@@ -47,10 +47,20 @@ fn in_order(text: &str) -> Vec<(Trigram, bool, bool)> {
 /// The trigrams of a text, each once, sorted. An index keeps these.
 pub fn trigrams(text: &str) -> Vec<Trigram> {
     let mut found: Vec<Trigram> = in_order(text).into_iter().map(|(trigram, ..)| trigram).collect();
-    // C's characters have signs.
-    found.sort_unstable_by_key(|t| t.map(|b| b as i8));
+    found.sort_unstable_by_key(sort_key);
     found.dedup();
     found
+}
+
+/// PostgreSQL compares the bytes with signs.
+fn sort_key(trigram: &Trigram) -> [i8; 3] {
+    trigram.map(|b| b as i8)
+}
+
+/// The place of a trigram in a result of [`trigrams`].
+fn place(sorted: &[Trigram], trigram: &Trigram) -> Option<usize> {
+    meridian_budget::tick(16);
+    sorted.binary_search_by_key(&sort_key(trigram), sort_key).ok()
 }
 
 fn shown(trigram: Trigram) -> String {
@@ -62,7 +72,7 @@ fn shown(trigram: Trigram) -> String {
 }
 
 fn common(a: &[Trigram], b: &[Trigram]) -> usize {
-    a.iter().filter(|t| b.contains(t)).count()
+    a.iter().filter(|t| place(b, t).is_some()).count()
 }
 
 /// The share of common trigrams among all of both.
@@ -146,9 +156,9 @@ fn word_similarity(word: &str, text: &str, is_strict: bool) -> f32 {
     if own.is_empty() || found.is_empty() {
         return 0.0;
     }
-    let number = |t: &Trigram| different.iter().position(|d| d == t).expect("it is one of the text");
+    let number = |t: &Trigram| place(&different, t).expect("it is one of the text");
     let all: Vec<usize> = found.iter().map(|(t, ..)| number(t)).collect();
-    let wanted: Vec<bool> = different.iter().map(|t| own.contains(t)).collect();
+    let wanted: Vec<bool> = different.iter().map(|t| place(&own, t).is_some()).collect();
     let mut window = Window {
         all: &all,
         wanted: &wanted,
