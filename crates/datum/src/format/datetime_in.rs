@@ -141,15 +141,16 @@ fn time_of_day(ctx: &EvalContext, text: &str) -> Result<i64, Fault> {
 /// A time of day, and how many seconds its zone is east of UTC: the session's zone, where none is named.
 pub(crate) fn parse_timetz(ctx: &EvalContext, text: &str) -> Result<(i64, i32)> {
     let read = cut(text, is_keyword).and_then(|fields| Reader::new(ctx, true).time_alone(&fields));
-    let (time, zone) = read.map_err(|f| f.error("time with time zone", text))?;
+    let (time, zone, day) = read.map_err(|f| f.error("time with time zone", text))?;
     let zone = zone.as_ref().unwrap_or(&ctx.time_zone);
     // A date in the text says which of its offsets the zone has. Reading the clock would keep a plan from being cached.
-    let moment = match crate::parse_text(ctx, text, &crate::DataType::TimestampTz) {
-        Ok(crate::Datum::TimestampTz(moment)) => moment,
-        _ if matches!(zone, crate::TimeZone::Utc | crate::TimeZone::Fixed(_)) => 0,
-        _ => ctx.now(),
+    let day = match day {
+        Some(day) => day,
+        None if matches!(zone, TimeZone::Utc | TimeZone::Fixed(_)) => 0,
+        None => ctx.time_zone.to_local(ctx.now()).div_euclid(US_PER_DAY),
     };
-    Ok((time, zone.offset_at(moment)))
+    let local = day.saturating_mul(US_PER_DAY).saturating_add(time);
+    Ok((time, zone.offset_for_local(local.clamp(MIN_TIMESTAMP, END_TIMESTAMP - 1))))
 }
 
 /// `YYYY-MM-DD[{T| }HH:MM[:SS[.ffffff]][+hh[:mm]|Z]]`, or `None` for anything else or anything doubtful.

@@ -149,8 +149,11 @@ impl<'a> Reader<'a> {
         Ok(Read { special: None, date: (self.year, self.month, self.day), time: self.time, zone: self.zone })
     }
 
-    /// The time of day of a text that needs no date.
-    pub(super) fn time_alone(mut self, fields: &[Field]) -> Result<(i64, Option<TimeZone>), Fault> {
+    /// The time of day of a text that needs no date, with its zone and its day if it names them.
+    pub(super) fn time_alone(
+        mut self,
+        fields: &[Field],
+    ) -> Result<(i64, Option<TimeZone>, Option<i64>), Fault> {
         let mut prefix = None;
         let last_is_date = fields.last().is_some_and(|f| f.kind == Kind::Date);
         for (at, field) in fields.iter().enumerate() {
@@ -202,7 +205,8 @@ impl<'a> Reader<'a> {
         {
             return Err(Fault::Syntax);
         }
-        Ok((self.time, self.zone))
+        let day = self.has(DATE).then(|| days(self.year, self.month, self.day));
+        Ok((self.time, self.zone, day))
     }
 
     /// `hhmmss-zz`
