@@ -11,7 +11,7 @@ use crate::datum::Datum;
 use crate::error::{Result, SqlError};
 use crate::func::access::{array, int, text};
 use crate::func::registry::Ty::{AnyArray, AnyElement, Bool, Int4, Text};
-use crate::func::registry::{FunctionDef, Ty, def};
+use crate::func::registry::{FunctionDef, Ty, def, typed};
 use crate::interrupt::is_among;
 use crate::state::SqlState;
 use crate::types::DataType;
@@ -112,10 +112,57 @@ fn cat(_: &EvalContext, a: &[Datum]) -> Result<Datum> {
     made(ArrayValue::with_dimensions(x.element_type().clone(), dimensions, elements))
 }
 
-fn dimension(a: &[Datum]) -> Option<&Dimension> {
-    let n = int(&a[1]);
-    usize::try_from(n - 1).ok().and_then(|n| array(&a[0]).dimensions().get(n))
+/// The dimensions of a value of this type. An empty `int2vector` or `oidvector` has one, unlike an empty array.
+fn dimensions_of<'a>(ty: &DataType, value: &'a Datum) -> &'a [Dimension] {
+    match array(value).dimensions() {
+        [] if matches!(ty, DataType::Int2Vector | DataType::OidVector) => &[Dimension { len: 0, lower: 0 }],
+        all => all,
+    }
 }
+
+fn dimension<'a>(ty: &DataType, a: &'a [Datum]) -> Option<&'a Dimension> {
+    usize::try_from(int(&a[1]) - 1).ok().and_then(|n| dimensions_of(ty, &a[0]).get(n))
+}
+
+fn last_subscript(d: &Dimension) -> i64 {
+    i64::from(d.lower) + i64::from(d.len) - 1
+}
+
+fn length(ty: &DataType, a: &[Datum]) -> Datum {
+    dimension(ty, a).map_or(Datum::Null, |d| Datum::Int(i64::from(d.len)))
+}
+
+fn lower(ty: &DataType, a: &[Datum]) -> Datum {
+    dimension(ty, a).map_or(Datum::Null, |d| Datum::Int(i64::from(d.lower)))
+}
+
+fn upper(ty: &DataType, a: &[Datum]) -> Datum {
+    dimension(ty, a).map_or(Datum::Null, |d| Datum::Int(last_subscript(d)))
+}
+
+fn ndims(ty: &DataType, a: &[Datum]) -> Datum {
+    match dimensions_of(ty, &a[0]).len() {
+        0 => Datum::Null,
+        n => Datum::Int(n as i64),
+    }
+}
+
+fn dims(ty: &DataType, a: &[Datum]) -> Datum {
+    let shown = |d: &Dimension| format!("[{}:{}]", d.lower, last_subscript(d));
+    match dimensions_of(ty, &a[0]) {
+        [] => Datum::Null,
+        all => Datum::from(all.iter().map(shown).collect::<String>()),
+    }
+}
+
+/// For [`super::before_version_6`]: without its type, an empty vector has no dimensions.
+pub(super) static EARLIER: &[FunctionDef] = &[
+    def("array_length", &[AnyArray, Int4], Int4, |_, a| Ok(length(&DataType::Unknown, a))),
+    def("array_lower", &[AnyArray, Int4], Int4, |_, a| Ok(lower(&DataType::Unknown, a))),
+    def("array_upper", &[AnyArray, Int4], Int4, |_, a| Ok(upper(&DataType::Unknown, a))),
+    def("array_ndims", &[AnyArray], Int4, |_, a| Ok(ndims(&DataType::Unknown, a))),
+    def("array_dims", &[AnyArray], Text, |_, a| Ok(dims(&DataType::Unknown, a))),
+];
 
 fn contains(x: &ArrayValue, y: &ArrayValue) -> bool {
     y.elements().iter().all(|e| !e.is_null() && is_among(e, x.elements()))
@@ -260,23 +307,6 @@ fn replace(_: &EvalContext, a: &[Datum]) -> Result<Datum> {
     made(ArrayValue::with_dimensions(x.element_type().clone(), x.dimensions().to_vec(), elements))
 }
 
-fn dims(_: &EvalContext, a: &[Datum]) -> Result<Datum> {
-    let x = array(&a[0]);
-    if x.is_empty() {
-        return Ok(Datum::Null);
-    }
-    Ok(Datum::from(
-        x.dimensions()
-            .iter()
-            .map(|d| format!("[{}:{}]", d.lower, i64::from(d.lower) + i64::from(d.len) - 1))
-            .collect::<String>(),
-    ))
-}
-
-fn int_or_null(v: Option<i64>) -> Result<Datum> {
-    Ok(v.map_or(Datum::Null, Datum::Int))
-}
-
 pub(super) const OPERATORS: &[FunctionDef] = &[
     def("||", &[AnyArray, AnyElement], AnyArray, append).on_null(),
     def("||", &[AnyElement, AnyArray], AnyArray, prepend).on_null(),
@@ -294,16 +324,11 @@ pub(super) const FUNCTIONS: &[FunctionDef] = &[
     def("array_prepend", &[AnyElement, AnyArray], AnyArray, prepend).on_null(),
     def("trim_array", &[AnyArray, Int4], AnyArray, without_last),
     def("array_cat", &[AnyArray, AnyArray], AnyArray, cat).on_null(),
-    def("array_length", &[AnyArray, Int4], Int4, |_, a| int_or_null(dimension(a).map(|d| i64::from(d.len)))),
-    def("array_lower", &[AnyArray, Int4], Int4, |_, a| int_or_null(dimension(a).map(|d| i64::from(d.lower)))),
-    def("array_upper", &[AnyArray, Int4], Int4, |_, a| {
-        int_or_null(dimension(a).map(|d| i64::from(d.lower) + i64::from(d.len) - 1))
-    }),
-    def("array_ndims", &[AnyArray], Int4, |_, a| {
-        let n = array(&a[0]).dimensions().len();
-        int_or_null((n > 0).then_some(n as i64))
-    }),
-    def("array_dims", &[AnyArray], Text, dims),
+    typed("array_length", &[AnyArray, Int4], Int4, |_, call, a| Ok(length(&call.arg_types[0], a))),
+    typed("array_lower", &[AnyArray, Int4], Int4, |_, call, a| Ok(lower(&call.arg_types[0], a))),
+    typed("array_upper", &[AnyArray, Int4], Int4, |_, call, a| Ok(upper(&call.arg_types[0], a))),
+    typed("array_ndims", &[AnyArray], Int4, |_, call, a| Ok(ndims(&call.arg_types[0], a))),
+    typed("array_dims", &[AnyArray], Text, |_, call, a| Ok(dims(&call.arg_types[0], a))),
     def("cardinality", &[AnyArray], Int4, |_, a| Ok(Datum::Int(array(&a[0]).len() as i64))),
     def("array_to_string", &[AnyArray, Text], Text, to_string).on_null().stable(),
     def("array_to_string", &[AnyArray, Text, Text], Text, to_string).on_null().stable(),

@@ -10,7 +10,7 @@ use super::registry::Ty::{
     Bool, Bytea, Float8, Int4, Interval, Jsonb, Numeric, Text, TextArray, TimestampTz,
 };
 use super::registry::{FunctionDef, Ty, def};
-use super::{bucket, encode, identifier, jsonb, string};
+use super::{array, bucket, encode, float, identifier, jsonb, string};
 use crate::calendar::{check_timestamp, is_infinite};
 use crate::cast::{CastContext, cast};
 use crate::collation::initcap_of_runs;
@@ -25,7 +25,7 @@ use crate::xml::{Numbers, X, exists, xpath};
 /// The earlier form of a function, if it has one.
 pub fn before_version_6(function: &FunctionDef) -> Option<&'static FunctionDef> {
     let plain = crate::plain::EARLIER.iter().copied().flatten();
-    let mut all = EARLIER.iter().chain(jsonb::EARLIER_PATH_FUNCTIONS).chain(plain);
+    let mut all = EARLIER.iter().chain(jsonb::EARLIER_PATH_FUNCTIONS).chain(array::EARLIER).chain(plain);
     all.find(|earlier| earlier.name == function.name && earlier.args == function.args)
 }
 
@@ -38,6 +38,8 @@ static EARLIER: &[FunctionDef] = &[
         moved(ctx, &a[0], negated(interval(&a[1]))?, None)
     })
     .stable(),
+    def("acosh", &[Float8], Float8, |_, a| float::acosh_with(a, f64::acosh)),
+    def("atanh", &[Float8], Float8, |_, a| float::inverse(a, f64::atanh)),
     def("date_add", &[TimestampTz, Interval, Text], TimestampTz, |ctx, a| {
         moved(ctx, &a[0], interval(&a[1]), a.get(2))
     }),
@@ -54,8 +56,12 @@ static EARLIER: &[FunctionDef] = &[
         cast(ctx, double(ctx, &a[0])?, &DataType::Float8, &DataType::Int4, CastContext::Explicit)
     }),
     def("jsonb_delete", &[Jsonb, Text], Jsonb, jsonb::without_keys).variadic(),
-    def("parse_ident", &[Text], TextArray, |_, a| identifier::parsed_names(a, str::to_lowercase)),
-    def("parse_ident", &[Text, Bool], TextArray, |_, a| identifier::parsed_names(a, str::to_lowercase)),
+    def("parse_ident", &[Text], TextArray, |_, a| {
+        identifier::parsed_names(a, str::to_lowercase, str::trim_start)
+    }),
+    def("parse_ident", &[Text, Bool], TextArray, |_, a| {
+        identifier::parsed_names(a, str::to_lowercase, str::trim_start)
+    }),
     def("similar_to_escape", &[Text], Text, |_, a| similar_to_escape(a, Brackets::Flat)),
     def("similar_to_escape", &[Text, Text], Text, |_, a| similar_to_escape(a, Brackets::Flat)),
     def("substring", &[Text, Text, Text], Text, |ctx, a| substring_similar(ctx, a, Brackets::Flat)),

@@ -57,14 +57,6 @@ fn apply4(op: FloatOp, a: f32, b: f32) -> Result<Datum> {
     Ok(Datum::Float4(value))
 }
 
-/// Applies a function where its argument is one that it is defined for.
-fn within(a: &[Datum], holds: fn(f64) -> bool, f: fn(f64) -> f64) -> Result<Datum> {
-    if !holds(f8(&a[0])) {
-        return Err(SqlError::new(SqlState::NUMERIC_VALUE_OUT_OF_RANGE, "input is out of range"));
-    }
-    Ok(Datum::Float8(f(f8(&a[0]))))
-}
-
 macro_rules! operators {
     ($($symbol:literal $op:ident),+ ; $($rest:expr,)*) => {
         pub(super) const OPERATORS: &[FunctionDef] = &[
@@ -177,7 +169,7 @@ fn trigonometric(a: &[Datum], f: fn(f64) -> f64) -> Result<Datum> {
     if x.is_infinite() { Err(out_of_range()) } else { Ok(Datum::Float8(f(x))) }
 }
 
-fn inverse(a: &[Datum], f: fn(f64) -> f64) -> Result<Datum> {
+pub(super) fn inverse(a: &[Datum], f: fn(f64) -> f64) -> Result<Datum> {
     let x = f8(&a[0]);
     if !x.is_nan() && !(-1.0..=1.0).contains(&x) { Err(out_of_range()) } else { Ok(Datum::Float8(f(x))) }
 }
@@ -190,6 +182,25 @@ fn plain(a: &[Datum], f: fn(f64) -> f64) -> Result<Datum> {
 fn inverse_hyperbolic(x: f64, f: fn(f64) -> f64) -> f64 {
     let value = f(x);
     if value.is_infinite() { (x.abs().ln() + std::f64::consts::LN_2).copysign(x) } else { value }
+}
+
+pub(super) fn acosh_with(a: &[Datum], f: fn(f64) -> f64) -> Result<Datum> {
+    let x = f8(&a[0]);
+    if x < 1.0 { Err(out_of_range()) } else { Ok(Datum::Float8(inverse_hyperbolic(x, f))) }
+}
+
+/// The library's formula loses digits near 1.
+fn acosh(x: f64) -> f64 {
+    let t = x - 1.0;
+    if x <= 2.0 { (t + (2.0 * t + t * t).sqrt()).ln_1p() } else { x.acosh() }
+}
+
+/// The library's formula loses digits near -1.
+fn atanh(x: f64) -> f64 {
+    let size = x.abs();
+    let twice = size + size;
+    let ratio = if size < 0.5 { twice + twice * size / (1.0 - size) } else { twice / (1.0 - size) };
+    (0.5 * ratio.ln_1p()).copysign(x)
 }
 
 fn sign(v: f64) -> f64 {
@@ -251,12 +262,8 @@ pub(super) const FUNCTIONS: &[FunctionDef] = &[
     def("cosh", &[Float8], Float8, |_, a| plain(a, f64::cosh)),
     def("tanh", &[Float8], Float8, |_, a| plain(a, f64::tanh)),
     def("asinh", &[Float8], Float8, |_, a| plain(a, |x| inverse_hyperbolic(x, f64::asinh))),
-    def("acosh", &[Float8], Float8, |_, a| {
-        within(a, |x| x >= 1.0 || x.is_nan(), |x| inverse_hyperbolic(x, f64::acosh))
-    }),
-    def("atanh", &[Float8], Float8, |_, a| {
-        within(a, |x| x.is_nan() || (-1.0..=1.0).contains(&x), f64::atanh)
-    }),
+    def("acosh", &[Float8], Float8, |_, a| acosh_with(a, acosh)),
+    def("atanh", &[Float8], Float8, |_, a| inverse(a, atanh)),
     def("sind", &[Float8], Float8, |_, a| trigonometric(a, degrees::sine)),
     def("cosd", &[Float8], Float8, |_, a| trigonometric(a, degrees::cosine)),
     def("tand", &[Float8], Float8, |_, a| trigonometric(a, degrees::tangent)),

@@ -17,11 +17,15 @@ fn is_start(c: char) -> bool {
 
 /// `parse_ident(text [, strict])`
 fn parse_ident(_: &EvalContext, a: &[Datum]) -> Result<Datum> {
-    parsed_names(a, str::to_ascii_lowercase)
+    parsed_names(a, str::to_ascii_lowercase, str::trim_ascii_start)
 }
 
 /// The parts of a qualified name. `fold` is applied to those without quotes.
-pub(super) fn parsed_names(a: &[Datum], fold: fn(&str) -> String) -> Result<Datum> {
+pub(super) fn parsed_names(
+    a: &[Datum],
+    fold: fn(&str) -> String,
+    skip_blanks: fn(&str) -> &str,
+) -> Result<Datum> {
     let text = a[0].as_str().unwrap_or_default();
     let is_strict = a.get(1).and_then(Datum::as_bool).unwrap_or(true);
     let invalid = |detail: &'static str| {
@@ -29,7 +33,7 @@ pub(super) fn parsed_names(a: &[Datum], fold: fn(&str) -> String) -> Result<Datu
         if detail.is_empty() { e } else { e.with_detail(detail) }
     };
     let mut names = Vec::new();
-    let mut rest = text.trim_start();
+    let mut rest = skip_blanks(text);
     loop {
         let after_dot = !names.is_empty();
         if let Some(quoted) = rest.strip_prefix('"') {
@@ -49,9 +53,9 @@ pub(super) fn parsed_names(a: &[Datum], fold: fn(&str) -> String) -> Result<Datu
         } else {
             return Err(invalid(if after_dot { "No valid identifier after \".\"." } else { "" }));
         }
-        rest = rest.trim_start();
+        rest = skip_blanks(rest);
         match rest.strip_prefix('.') {
-            Some(next) => rest = next.trim_start(),
+            Some(next) => rest = skip_blanks(next),
             None if rest.is_empty() || !is_strict => break,
             None => return Err(invalid("")),
         }

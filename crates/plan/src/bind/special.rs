@@ -233,7 +233,12 @@ impl Binder<'_> {
             |a: &ast::AccessExpr| matches!(a, ast::AccessExpr::Subscript(ast::Subscript::Slice { .. }));
         if chain.iter().any(is_slice) && array.ty().element().is_some() {
             let (bounds, _) = self.array_subscripts(chain, cx)?;
-            let (arg_types, result_type) = (vec![array.ty(), bounds.ty()], array.ty());
+            let result_type = match array.ty() {
+                DataType::Int2Vector => DataType::array(DataType::Int2),
+                DataType::OidVector => DataType::array(DataType::Oid),
+                other => other,
+            };
+            let arg_types = vec![array.ty(), bounds.ty()];
             let function = ResolvedFunction { def: &parts::SLICE, arg_types, result_type };
             return Ok(Expr::Call { function: Arc::new(function), args: vec![array, bounds] });
         }
