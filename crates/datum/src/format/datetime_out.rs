@@ -190,7 +190,12 @@ fn write_in_words<B: BufMut>(day: i64, time: i64, order: DateOrder, out: &mut B)
 fn write_offset<B: BufMut>(seconds: i32, out: &mut B) {
     out.put_u8(if seconds < 0 { b'-' } else { b'+' });
     let abs = i64::from(seconds.unsigned_abs());
-    two(abs / 3600, out);
+    // A POSIX zone may be up to a week away from UTC.
+    if abs < 100 * 3600 {
+        two(abs / 3600, out);
+    } else {
+        write_i64(abs / 3600, out);
+    }
     if abs % 3600 != 0 {
         out.put_u8(b':');
         two(abs / 60 % 60, out);

@@ -328,7 +328,7 @@ fn xsd(iso: Vec<u8>, zoned: bool) -> String {
     let text = String::from_utf8(iso).expect("timestamps are ASCII");
     let Some((date, time)) = text.split_once(' ') else { return text };
     let (time, era) = time.split_once(' ').map_or((time, ""), |(t, _)| (t, " BC"));
-    let hours_only = |t: &str| t.rfind(['+', '-']).is_some_and(|sign| t.len() - sign == 3);
+    let hours_only = |t: &str| t.rfind(['+', '-']).is_some_and(|sign| !t[sign..].contains(':'));
     let minutes = if zoned && hours_only(time) { ":00" } else { "" };
     format!("{date}T{time}{minutes}{era}")
 }

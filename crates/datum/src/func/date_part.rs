@@ -49,12 +49,10 @@ impl Field {
     fn parse(name: &str, type_name: &str) -> Result<Field> {
         let lower = name.to_ascii_lowercase();
         Ok(match lower.as_str() {
-            "microsecond" | "microseconds" | "us" | "usec" | "usecs" | "useconds" | "microsecon" => {
-                Field::Microseconds
-            }
-            "millisecond" | "milliseconds" | "ms" | "msec" | "msecs" | "mseconds" | "millisecon" => {
-                Field::Milliseconds
-            }
+            "microsecond" | "microseconds" | "us" | "usec" | "usecs" | "usecond" | "useconds"
+            | "microsecon" => Field::Microseconds,
+            "millisecond" | "milliseconds" | "ms" | "msec" | "msecs" | "msecond" | "mseconds"
+            | "millisecon" => Field::Milliseconds,
             "second" | "seconds" | "s" | "sec" | "secs" => Field::Second,
             "minute" | "minutes" | "m" | "min" | "mins" => Field::Minute,
             "hour" | "hours" | "h" | "hr" | "hrs" => Field::Hour,
@@ -65,7 +63,7 @@ impl Field {
             "year" | "years" | "y" | "yr" | "yrs" => Field::Year,
             "decade" | "decades" | "dec" | "decs" => Field::Decade,
             "century" | "centuries" | "c" | "cent" => Field::Century,
-            "millennium" | "millennia" | "mil" | "mils" => Field::Millennium,
+            "millennium" | "millenniums" | "millennia" | "mil" | "mils" => Field::Millennium,
             "julian" | "jd" | "j" => Field::Julian,
             "isoyear" => Field::IsoYear,
             "dow" => Field::Dow,

@@ -331,7 +331,10 @@ fn of_float(format: &str, value: f64, significant: usize) -> Result<Datum> {
             no_digits(&template)
         });
     }
-    let value = value * 10f64.powi(template.shift as i32);
+    let factor = 10f64.powi(template.shift as i32);
+    // A `real` is multiplied in its own precision.
+    let is_real = significant == f32::DIGITS as usize;
+    let value = if is_real { f64::from(value as f32 * factor as f32) } else { value * factor };
     if !value.is_finite() {
         let name = if value.is_nan() { "NaN" } else { "Infinity" };
         return Ok(write(template, value < 0.0, name));

@@ -281,7 +281,10 @@ pub fn member_assigned(_: &EvalContext, args: &[Datum]) -> Result<Datum> {
     let new = if args[1].is_null() { Value::Null } else { Value::Node(Document::of(&args[1])) };
     let document = match &args[0] {
         Datum::Null if args[3].as_bool() == Some(true) => {
-            let at = path[0].parse().map_err(|_| not_a_number(0, path[0]))?;
+            let at: i64 = path[0].parse().map_err(|_| not_a_number(0, path[0]))?;
+            if at < 0 {
+                return Err(before_start(0, at));
+            }
             Value::Array(behind_gap(Vec::new(), at, created(&path[1..], new)?)?)
         }
         Datum::Null => Value::Object(vec![(Cow::Borrowed(path[0]), created(&path[1..], new)?)]),
@@ -293,6 +296,10 @@ pub fn member_assigned(_: &EvalContext, args: &[Datum]) -> Result<Datum> {
 fn not_a_number(level: usize, step: &str) -> SqlError {
     let message = format!("path element at position {} is not an integer: \"{step}\"", level + 1);
     SqlError::new(SqlState::INVALID_TEXT_REPRESENTATION, message)
+}
+
+fn before_start(level: usize, number: i64) -> SqlError {
+    SqlError::invalid_parameter(format!("path element at position {} is out of range: {number}", level + 1))
 }
 
 /// Puts an element at a place beyond the end, and nulls before it.
@@ -314,7 +321,7 @@ fn behind_gap<'a>(mut items: Vec<Value<'a>>, at: i64, new: Value<'a>) -> Result<
 fn created<'a>(path: &[&'a str], new: Value<'a>) -> Result<Value<'a>> {
     let Some((step, rest)) = path.split_first() else { return Ok(new) };
     let inner = created(rest, new)?;
-    Ok(match step.parse::<i32>() {
+    Ok(match step.trim_ascii_start().parse::<i32>() {
         Ok(at) => Value::Array(behind_gap(Vec::new(), i64::from(at), inner)?),
         Err(_) => Value::Object(vec![(Cow::Borrowed(*step), inner)]),
     })
@@ -339,8 +346,7 @@ fn placed<'a>(document: Node<'a>, path: &[&'a str], level: usize, new: Value<'a>
             let number: i32 = step.trim().parse().map_err(|_| not_a_number(level, step))?;
             let at = if number < 0 { i64::from(number) + items.len() as i64 } else { i64::from(number) };
             if at < 0 {
-                let message = format!("path element at position {} is out of range: {number}", level + 1);
-                return Err(SqlError::invalid_parameter(message));
+                return Err(before_start(level, i64::from(number)));
             }
             match usize::try_from(at).ok().filter(|at| *at < items.len()) {
                 Some(at) if rest.is_empty() => items[at] = new,

@@ -305,6 +305,10 @@ impl Shown {
                     };
                     out.push_str(&shown);
                     if let Some(case) = ordinal
+                        && !matches!(
+                            field,
+                            Field::ZoneName(_) | Field::ZoneHours | Field::ZoneMinutes | Field::ZoneOffset
+                        )
                         && shown.ends_with(|c: char| c.is_ascii_digit())
                     {
                         out.push_str(ordinal_suffix(&shown, case));
