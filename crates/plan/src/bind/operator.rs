@@ -50,8 +50,18 @@ fn fit(operator: &OperatorDesc, operands: &[DataType]) -> Option<usize> {
         .then(|| operands.iter().zip(&operator.operands).map(exact).sum())?
 }
 
+/// How many typed operands the operator takes as they are, or as the preferred type of their category.
+fn preferred_casts(operator: &OperatorDesc, operands: &[DataType]) -> usize {
+    let is_preferred = |(given, wanted): &(&DataType, &DataType)| {
+        **given != DataType::Unknown
+            && wanted.polymorphic().is_none()
+            && (given.same_type(wanted) || (wanted.is_preferred() && wanted.category() == given.category()))
+    };
+    operands.iter().zip(&operator.operands).filter(is_preferred).count()
+}
+
 impl Resolver<'_> {
-    /// The users' operators of a symbol that are in a schema, or else in the search path.
+    /// The users' operators of a symbol that are in a schema, or else in the search path and in its order.
     pub(super) fn operators_named(&self, schema: Option<&str>, symbol: &str) -> Vec<Arc<OperatorDesc>> {
         let snapshot = self.ctx.snapshot;
         if self.user_names == super::load::UserNames::AtHome && schema.is_none() {
@@ -76,9 +86,26 @@ impl Resolver<'_> {
                 None => is_found,
             }
         };
-        let found =
+        let mut found: Vec<Arc<OperatorDesc>> =
             snapshot.operators().filter(|o| o.head.name == symbol && is_visible(o)).cloned().collect();
+        found.sort_by_key(|o| self.place_on_path(o).unwrap_or(usize::MAX));
         if schema.is_some() { found } else { self.unless_hidden(found) }
+    }
+
+    /// The place of an operator's schema in the search path. `None` in stored SQL, whose meaning no path may change.
+    fn place_on_path(&self, operator: &OperatorDesc) -> Option<usize> {
+        if self.reads_stored_text() || self.own_body().is_some() {
+            return None;
+        }
+        let own = self.ctx.snapshot.schema_by_id(operator.head.schema)?;
+        let mut path = self.ctx.search_path.iter();
+        path.position(|s| own.name == if s == "$user" { self.ctx.user } else { s.as_str() })
+    }
+
+    /// `true` if the search path names `pg_catalog` behind the operator's schema.
+    fn precedes_built_ins(&self, operator: &OperatorDesc) -> bool {
+        let built_ins = self.ctx.search_path.iter().position(|schema| schema == "pg_catalog");
+        self.place_on_path(operator).zip(built_ins).is_some_and(|(own, built_ins)| own < built_ins)
     }
 }
 
@@ -107,7 +134,20 @@ impl Binder<'_> {
             let formal = usual.def.args.iter().map(|ty| ty.data_type());
             let is_exact =
                 formal.zip(operands).all(|(formal, ty)| formal.is_some_and(|formal| formal.same_type(ty)));
-            if is_exact || best < operands.len() {
+            // A built-in operator for operands of any type gives way to one that declares more of their types.
+            let is_better = || {
+                let formal: Vec<_> = usual.def.args.iter().map(|ty| ty.data_type()).collect();
+                let same =
+                    formal.iter().zip(operands).filter_map(|(own, ty)| Some(own.as_ref()?.same_type(ty)));
+                formal.iter().any(Option::is_none)
+                    && same.filter(|is_same| *is_same).count() < best
+                    && !operands.contains(&DataType::Unknown)
+                    && !self.resolver.reads_stored_text()
+                    && self.resolver.own_body().is_none()
+            };
+            let is_hidden =
+                fits.iter().any(|(exact, o)| *exact == best && self.resolver.precedes_built_ins(o));
+            if (is_exact && !is_hidden) || (best < operands.len() && !is_better()) {
                 return Ok(None);
             }
         }
@@ -116,6 +156,8 @@ impl Binder<'_> {
         if fits.iter().any(|(_, operator)| is_plain(operator)) {
             fits.retain(|(_, operator)| is_plain(operator));
         }
+        let most = fits.iter().map(|(_, operator)| preferred_casts(operator, operands)).max();
+        fits.retain(|(_, operator)| Some(preferred_casts(operator, operands)) == most);
         if fits.iter().any(|(_, other)| other.operands != fits[0].1.operands) {
             let message = format!("operator is not unique: {}", shown(symbol, operands));
             return Err(SqlError::new(SqlState::AMBIGUOUS_FUNCTION, message).with_hint(

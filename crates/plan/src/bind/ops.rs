@@ -603,9 +603,10 @@ impl Binder<'_> {
     ) -> Result<Expr> {
         let at = self.operator_position(left, right);
         let symbol = operator_symbol(op).map_err(|e| e.at(at))?;
+        let schema = super::operator::operator_schema(op);
         // With parentheses of its own a subquery is a value: an array.
         if let ast::Expr::Subquery(q) = right {
-            return self.quantified(all, left, &symbol, q, at, cx);
+            return self.quantified(all, left, (schema.as_deref(), symbol.as_str()), q, at, cx);
         }
         let l = self.expr(left, cx)?;
         let mut array = self.expr(right, cx)?;
@@ -637,7 +638,6 @@ impl Binder<'_> {
                 return Ok(set);
             }
         }
-        let schema = super::operator::operator_schema(op);
         if self.user_operator(schema.as_deref(), &symbol, &[l.ty(), element.clone()]).at(at)?.is_some() {
             return Err(
                 SqlError::unsupported("an operator of one's own before ANY or ALL of an array").at(at)

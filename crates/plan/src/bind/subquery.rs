@@ -131,7 +131,7 @@ impl Binder<'_> {
         negated: bool,
         cx: &mut Cx<'_, '_>,
     ) -> Result<Expr> {
-        let found = self.quantified(false, left, "=", q, position(left), cx)?;
+        let found = self.quantified(false, left, (None, "="), q, position(left), cx)?;
         Ok(if negated { negate(found) } else { found })
     }
 
@@ -140,11 +140,13 @@ impl Binder<'_> {
         &mut self,
         all: bool,
         left: &ast::Expr,
-        symbol: &str,
+        (schema, symbol): (Option<&str>, &str),
         q: &ast::Query,
         at: u32,
         cx: &mut Cx<'_, '_>,
     ) -> Result<Expr> {
+        // Stored SQL has a schema here only for an extension's operator.
+        let schema = schema.filter(|_| !self.resolver.reads_stored_text());
         let left = match self.expr(left, cx)? {
             Expr::Row(items) => items,
             single => vec![single],
@@ -165,7 +167,7 @@ impl Binder<'_> {
             // Only the built-in operators order rows. Stored SQL has cast each literal that meant a user's operator.
             let is_built_in = is_ordered || l.ty() == DataType::Unknown && self.resolver.reads_stored_text();
             if !is_built_in
-                && let Some(found) = self.user_operator(None, symbol, &[l.ty(), c.ty.clone()]).at(at)?
+                && let Some(found) = self.user_operator(schema, symbol, &[l.ty(), c.ty.clone()]).at(at)?
             {
                 let mut l = l;
                 if l.ty() == DataType::Unknown {
@@ -253,7 +255,13 @@ impl Binder<'_> {
             let message = format!("subquery has too {what} columns");
             return Err(SqlError::new(SqlState::SYNTAX_ERROR, message).at(at));
         }
-        self.compare(&symbol, row, Expr::Row(columns), at)
+        match super::operator::operator_schema(op).as_deref() {
+            Some("pg_catalog") => self.among_built_ins(|b| b.compare(&symbol, row, Expr::Row(columns), at)),
+            Some(schema) if !self.resolver.operators_named(Some(schema), &symbol).is_empty() => {
+                Err(SqlError::unsupported("an operator with a schema between a row and a subquery").at(at))
+            }
+            _ => self.compare(&symbol, row, Expr::Row(columns), at),
+        }
     }
 
     /// The columns of a correlated subquery's only row, as the fields of a value that is computed once.
