@@ -12,7 +12,7 @@ use meridian_catalog::{
     CheckOption, ColumnDesc, ColumnId, Object, ObjectId, TableId, TableRef, TriggerEvent, TriggerTime,
     ViewDesc,
 };
-use meridian_datum::{CastContext, DataType, Result, SqlError, SqlState, is_aggregate};
+use meridian_datum::{CastContext, DataType, Result, SqlError, SqlState, is_aggregate, is_function};
 use sqlparser::ast;
 
 use super::expr::{Clause, Cx};
@@ -199,7 +199,7 @@ impl Binder<'_> {
 
     fn refused(&mut self, view: &ViewDesc, write: Write) -> SqlError {
         let (verb, doing, event) = write.words();
-        let why = self.within(&view.query, |_, query| Ok(why_not_written(query)));
+        let why = self.within(&view.query, |b, query| Ok(why_not_written(&b.resolver, query)));
         let error = SqlError::new(
             SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE,
             format!("cannot {verb} view \"{}\"", view.head.name),
@@ -367,7 +367,7 @@ impl Resolver<'_> {
         {
             query = inner;
         }
-        if why_not_written(query).is_some() {
+        if why_not_written(self, query).is_some() {
             return None;
         }
         let ast::SetExpr::Select(select) = &*query.body else { return None };
@@ -388,7 +388,7 @@ const NO_SINGLE_BASE: &str =
     "Views that do not select from a single table or view are not automatically updatable.";
 
 /// Why rows can't be written through a view, in PostgreSQL's words and order.
-fn why_not_written(query: &ast::Query) -> Option<&'static str> {
+fn why_not_written(resolver: &Resolver<'_>, query: &ast::Query) -> Option<&'static str> {
     let select = match &*query.body {
         ast::SetExpr::Select(select) => select,
         ast::SetExpr::SetOperation { .. } => {
@@ -410,15 +410,18 @@ fn why_not_written(query: &ast::Query) -> Option<&'static str> {
     if let Some((_, why)) = clauses.iter().find(|(is_there, _)| *is_there) {
         return Some(why);
     }
-    let calls = Calls::of(&select.projection);
+    // A call in ORDER BY changes the number of rows, too.
+    let (calls, keys) = (Calls::of(resolver, &select.projection), Calls::of(resolver, &query.order_by));
     let functions = [
-        // An aggregate in ORDER BY makes one row of all, too.
         (
-            calls.aggregates || Calls::of(&query.order_by).aggregates,
+            calls.aggregates || keys.aggregates,
             "Views that return aggregate functions are not automatically updatable.",
         ),
         (calls.windows, "Views that return window functions are not automatically updatable."),
-        (calls.sets, "Views that return set-returning functions are not automatically updatable."),
+        (
+            calls.sets || keys.sets,
+            "Views that return set-returning functions are not automatically updatable.",
+        ),
     ];
     if let Some((_, why)) = functions.iter().find(|(is_there, _)| *is_there) {
         return Some(why);
@@ -442,14 +445,25 @@ struct Calls {
 }
 
 impl Calls {
-    fn of(list: &impl ast::Visit) -> Calls {
+    fn of(resolver: &Resolver<'_>, list: &impl ast::Visit) -> Calls {
         let (mut calls, mut depth) = (Calls::default(), 0);
         let _ = walk(list, &mut |step| {
             match step {
                 Step::Query => depth += 1,
                 Step::QueryEnd => depth -= 1,
                 Step::Expr(ast::Expr::Function(f)) if depth == 0 => {
-                    let name = function_names(&f.name).ok().and_then(|mut n| n.pop()).unwrap_or_default();
+                    let mut parts = function_names(&f.name).unwrap_or_default();
+                    let routines = match super::func::call_syntax(f) {
+                        Ok(call) if !is_function(&call.name) => resolver.routines_named(&call.written),
+                        _ => Vec::new(),
+                    };
+                    // The overload is not chosen here, so all of a name must agree.
+                    if !routines.is_empty() {
+                        calls.aggregates |=
+                            f.over.is_none() && routines.iter().all(|r| r.aggregate.is_some());
+                        calls.sets |= routines.iter().all(|r| r.returns_set);
+                    }
+                    let name = parts.pop().unwrap_or_default();
                     calls.windows |= f.over.is_some();
                     let is_json =
                         crate::parse::constructs::Construct::of(f).is_some_and(|c| c.is_aggregate());
