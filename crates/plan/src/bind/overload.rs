@@ -124,6 +124,18 @@ pub(super) fn prefer_for_literals(fits: &mut Vec<Fit>) {
     }
 }
 
+/// If all typed arguments have one type, and just one routine could take that for its literals, keeps only that one.
+pub(super) fn assume_like_others(fits: &mut Vec<Fit>, given: &[(Option<String>, DataType)]) {
+    let mut typed = given.iter().map(|(_, ty)| ty).filter(|ty| **ty != DataType::Unknown);
+    let Some(known) = typed.next().filter(|first| typed.all(|ty| ty.same_type(first))) else { return };
+    let takes_it = |f: &Fit| {
+        f.literals.iter().all(|ty| known.same_type(ty) || can_cast(known, ty, CastContext::Implicit))
+    };
+    if fits.iter().filter(|f| takes_it(f)).count() == 1 {
+        fits.retain(takes_it);
+    }
+}
+
 /// For each argument the place of its parameter; `None` where they can't be these.
 pub(super) fn places(
     desc: &RoutineDesc,

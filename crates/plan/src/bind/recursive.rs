@@ -57,7 +57,12 @@ impl Binder<'_> {
         scope: &Scope<'_>,
     ) -> Result<BoundQuery> {
         let at = pos(cte.alias.name.span);
-        let q = &*cte.query;
+        let mut q = &*cte.query;
+        while let SetExpr::Query(inner) = &*q.body
+            && !super::query::has_clauses(q)
+        {
+            q = inner;
+        }
         let invalid = |message: String| SqlError::new(SqlState::INVALID_RECURSION, message).at(at);
         let SetExpr::SetOperation { left, op: SetOperator::Union, set_quantifier, right } = &*q.body else {
             return Err(invalid(format!(

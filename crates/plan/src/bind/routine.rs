@@ -10,7 +10,7 @@ use sqlparser::ast;
 
 use super::expr::{Clause, Cx};
 use super::func::CallSyntax;
-use super::overload::{Fit, drop_hidden, fit, prefer_for_literals};
+use super::overload::{Fit, assume_like_others, drop_hidden, fit, prefer_for_literals};
 use super::polymorphic::is_polymorphic;
 use super::scope::{FromScope, Scope, ScopeColumn, ScopeTable};
 use super::text::Choice;
@@ -595,6 +595,7 @@ impl Resolver<'_> {
             let is_better = |f: &Fit| bar.is_some_and(|bar| (f.score.0, f.score.1, f.score.2) > bar);
             fits.retain(|f| (f.is_exact || is_better(f)) && is_fixed(f) || takes_any && f.is_uncast);
         }
+        assume_like_others(&mut fits, given);
         if fits.len() > 1 {
             let message = format!("function {} is not unique", shown_call(shown, given));
             return Err(SqlError::new(SqlState::AMBIGUOUS_FUNCTION, message).with_hint(

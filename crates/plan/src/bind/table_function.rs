@@ -483,6 +483,9 @@ impl Binder<'_> {
                 else {
                     return Err(undefined(&[]));
                 };
+                if !array.ty().is_array() && !array.as_const().is_some_and(Datum::is_null) {
+                    return Err(undefined(&[(array, at), (dim, p)]));
+                }
                 let dim = self.coerce(dim, &DataType::Int4, CastContext::Implicit, p)?;
                 Ok((SetFunction::GenerateSubscripts, vec![array, dim], vec![(name.into(), DataType::Int4)]))
             }

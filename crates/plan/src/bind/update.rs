@@ -276,7 +276,7 @@ impl Binder<'_> {
         let mut cx = Cx::new(scope, Clause::UpdateSource);
         match strip_nested(e) {
             ast::Expr::Subquery(q) => self.row_of_subquery(q, &mut cx).map(Some),
-            ast::Expr::Function(f) if is_row_constructor(f) && super::func::marked_rows(f).is_some() => {
+            ast::Expr::Function(f) if is_row_constructor(f) && has_star(f) => {
                 Ok(Some(match self.expr(e, &mut cx)? {
                     Expr::Row(values) => values,
                     row => self.fields(&row, position(e))?.into_iter().map(|field| field.expr).collect(),
@@ -354,6 +354,12 @@ fn refuse_generated(table: &TableRef, ordinal: usize, name: &ast::ObjectName) ->
     };
     let detail = format!("Column \"{}\" is {what}.", column.name);
     Err(SqlError::new(SqlState::GENERATED_ALWAYS, message).with_detail(detail).at(position_of(name)))
+}
+
+/// `true` if an item of `ROW(...)` is `t.*` or `(value).*`.
+fn has_star(row: &ast::Function) -> bool {
+    super::func::marked_rows(row).is_some()
+        || super::func::call_syntax(row).is_ok_and(|call| call.args.into_iter().any(super::row::is_expanded))
 }
 
 /// The items of `(1, 2)` and of `ROW(1, 2)`; `None` for anything else.

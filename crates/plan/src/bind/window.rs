@@ -301,7 +301,11 @@ impl Binder<'_> {
             acx.aggregates = cx.aggregates.as_deref_mut();
             // Counts and defaults get their types below.
             let is_value = args.is_empty() && call.name != "ntile";
-            let bound = if is_value { self.typed_expr(a, &mut acx)? } else { self.expr(a, &mut acx)? };
+            let mut bound = self.expr(a, &mut acx)?;
+            // An untyped value of `lag` and `lead` takes the type of their default.
+            if is_value && (call.args.len() < 3 || bound.ty() != DataType::Unknown) {
+                bound = self.settle(bound)?;
+            }
             args.push((bound, position(a)));
         }
         let expect = |low: usize, high: usize| -> Result<()> {
