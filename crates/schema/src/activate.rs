@@ -203,7 +203,7 @@ impl DdlServices {
             retry_of = txn.id();
             txn.rollback().await;
             match outcome {
-                Err(Failure::Missed(_)) => {}
+                Err(Failure::Missed(error)) => tracing::debug!(%error, tried, "a schema change tries again"),
                 outcome => return Ok(outcome.map_err(Failure::into_error)?.since),
             }
         }
