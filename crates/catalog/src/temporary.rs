@@ -102,6 +102,25 @@ impl Temporary {
         self.on_commit.insert(table, on_commit);
     }
 
+    /// The names of a table that keeps its rows at a commit, and of a parent of it that loses them.
+    pub fn outlasting_child(&self) -> Option<(&str, &str)> {
+        let with_rows = |id: TableId, wanted: OnCommit| {
+            let Descriptor::Table(table) = self.descriptors.get(&id.0)? else { return None };
+            let on_commit = self.on_commit.get(&id).copied().unwrap_or_default();
+            (on_commit == wanted && table.partitioning.is_none()).then_some(table)
+        };
+        let children =
+            self.descriptors.keys().filter_map(|id| with_rows(TableId(*id), OnCommit::PreserveRows));
+        for child in children {
+            if let Some(parent) =
+                child.enforced_keys().find_map(|key| with_rows(key.parent, OnCommit::DeleteRows))
+            {
+                return Some((child.name.as_str(), parent.name.as_str()));
+            }
+        }
+        None
+    }
+
     /// Takes changes in, of which there is nothing to be cleaned up later.
     ///
     /// # Errors

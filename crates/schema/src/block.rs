@@ -119,6 +119,7 @@ impl DdlServices {
                     let desc = create::made(&changes).expect("CREATE TABLE makes one").clone();
                     self.apply(statement, committed, changes, &mut outcome).await?;
                     self.note_on_commit(table, desc.id);
+                    self.check_on_commit(desc.id)?;
                     outcome.made = (!desc.id.is_temporary()).then(|| Box::new(desc));
                 }
                 Ddl::CreateTableAs { table, query, with_data } => {
@@ -159,6 +160,7 @@ impl DdlServices {
                     outcome = Box::pin(self.change_table(ddl, table, statement, committed))
                         .await
                         .map_err(hint_at_limit)?;
+                    self.check_on_commit(table.id)?;
                     let notice = crate::interleave::notice_of_leaving(ddl, &outcome.catalog());
                     outcome.notices.extend(notice);
                 }
@@ -246,6 +248,17 @@ impl DdlServices {
         if let Some(objects) = self.temporary.as_ref().filter(|_| id.is_temporary()) {
             objects.lock().set_on_commit(id, table.on_commit);
         }
+    }
+
+    /// Refuses a change to a temporary table after which a commit would leave rows without their parents.
+    fn check_on_commit(&self, changed: TableId) -> Result<()> {
+        let Some(objects) = self.temporary.as_ref().filter(|_| changed.is_temporary()) else { return Ok(()) };
+        let objects = objects.lock();
+        let Some((child, parent)) = objects.outlasting_child() else { return Ok(()) };
+        Err(SqlError::unsupported(
+            "a foreign key from a table that keeps its rows to one with ON COMMIT DELETE ROWS",
+        )
+        .with_detail(format!("Table \"{child}\" references \"{parent}\".")))
     }
 
     /// Locks what the changes rely on, and adds them to the transaction's draft.
