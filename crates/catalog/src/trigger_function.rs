@@ -97,6 +97,11 @@ pub fn trigger_function(trigger: &TriggerDesc) -> Option<RoutineDesc> {
 }
 
 impl TriggerDesc {
+    /// `true` for `suppress_redundant_updates_trigger`.
+    pub fn compares_rows(&self) -> bool {
+        self.function == SUPPRESS
+    }
+
     /// The names of the columns from which a built-in function makes its `tsvector`. `None` for other functions.
     pub fn text_columns(&self) -> Option<&[String]> {
         self.arguments.get(2..).filter(|_| matches!(self.function, ObjectId(3752 | 3753)))

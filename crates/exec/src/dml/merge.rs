@@ -36,7 +36,8 @@ pub(super) async fn run<'t>(
     let ctx = target.ctx;
     let mut targets = Vec::with_capacity(clauses.len());
     for clause in clauses {
-        targets.push(clause.write.as_ref().map(|write| Target::new(ctx, write)).transpose()?);
+        let own = clause.write.as_ref().map(|write| Target::new(ctx, write)).transpose()?;
+        targets.push(own.map(|own| Target { merge: Some(target.plan), ..own }));
     }
     let mut merger =
         Merger { target, targets: &targets, input: &input.types, touched: HashSet::new(), affected: 0, out };

@@ -106,6 +106,8 @@ pub(crate) struct Target<'a> {
     /// Routes rows to partitions, if the table is partitioned.
     parts: Option<Parts<'a>>,
     pub(crate) pace: Pace,
+    /// The MERGE that has this write as a clause.
+    merge: Option<&'a Modify>,
 }
 
 impl<'a> Target<'a> {
@@ -149,7 +151,7 @@ impl<'a> Target<'a> {
         let triggers = Triggers::of(ctx.stmt, &plan.table);
         let watch = watch
             .and_then(|watch| if ctx.stmt.session.is_replica() { watch.for_replica() } else { Some(watch) });
-        Target { ctx, plan, writer, constraints, watch, triggers, parts, pace: Pace::Batch }
+        Target { ctx, plan, writer, constraints, watch, triggers, parts, pace: Pace::Batch, merge: None }
     }
 
     /// `true` if no unique key of a row can change, so that rows cannot trade theirs.
@@ -242,7 +244,7 @@ impl<'a> Target<'a> {
             triggers.keep(self.ctx.stmt, event, old, new)?;
         }
         match self.parts.as_ref().filter(|parts| parts.have_triggers()) {
-            Some(parts) => Box::pin(parts.after(event, old, new, &self.events_and_columns().1)).await,
+            Some(parts) => Box::pin(parts.after(event, old, new, &self.trigger_columns())).await,
             None => Ok(()),
         }
     }
@@ -262,6 +264,11 @@ impl<'a> Target<'a> {
     /// The trigger events that the statement can cause, and the ordinals of the columns that it assigns.
     fn events_and_columns(&self) -> (Vec<TriggerEvent>, Vec<usize>) {
         events_and_columns(self.plan)
+    }
+
+    /// The ordinals that `UPDATE OF` triggers go by. In a MERGE, these are the assigned columns of all clauses.
+    fn trigger_columns(&self) -> Vec<usize> {
+        events_and_columns(self.merge.unwrap_or(self.plan)).1
     }
 
     /// Runs the BEFORE STATEMENT triggers or, if `has_written`, queues the AFTER STATEMENT ones.

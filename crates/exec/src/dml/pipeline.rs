@@ -28,7 +28,7 @@ pub(crate) struct Changes {
 
 impl Changes {
     /// Splits updates or deletions into single rows.
-    fn one_by_one(self) -> impl Iterator<Item = Changes> {
+    pub(super) fn one_by_one(self) -> impl Iterator<Item = Changes> {
         let (mut new, mut rest) = (self.new.into_iter(), self.rest.into_iter());
         self.old.into_iter().map(move |old| Changes {
             old: vec![old],
@@ -180,9 +180,11 @@ impl<'t, 'a> Pipeline<'t, 'a> {
     async fn fire(&self, old: Option<&TableRow>, new: Option<TableRow>) -> Result<Option<TableRow>> {
         let stmt = self.target.ctx.stmt;
         stmt.checkpoint().await?;
+        let of_merge = self.target.merge.map(|_| self.target.trigger_columns());
+        let columns = of_merge.as_deref().unwrap_or(&self.assigned);
         match (&self.target.parts, &self.target.triggers) {
-            (Some(parts), _) => parts.before(self.event, old, new, &self.assigned).await,
-            (None, Some(triggers)) => triggers.before(stmt, self.event, old, new, &self.assigned).await,
+            (Some(parts), _) => parts.before(self.event, old, new, columns).await,
+            (None, Some(triggers)) => triggers.before(stmt, self.event, old, new, columns).await,
             (None, None) => unreachable!("the target has BEFORE triggers"),
         }
     }
@@ -190,6 +192,11 @@ impl<'t, 'a> Pipeline<'t, 'a> {
     /// Takes updates or deletions through all steps together. Returns the number of written rows.
     async fn pass(&self, mut changes: Changes, input: &[DataType], out: &mut Vec<Batch>) -> Result<u64> {
         assert!(changes.old.len() == 1 || !self.is_row_by_row(), "observed rows are written one by one");
+        if self.has_before_triggers {
+            // A trigger must not get an outdated row. It may act on that row and then skip the write, which checks too.
+            let keys = changes.old.iter().map(|old| self.target.key(old));
+            self.target.ctx.stmt.nested_writes.check("updated", keys)?;
+        }
         for (at, old) in changes.old.iter().enumerate() {
             if !self.prepare(Some(old), changes.new.get_mut(at)).await? {
                 return Ok(0);

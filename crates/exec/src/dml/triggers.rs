@@ -226,6 +226,15 @@ impl Triggers {
         Ok(generated.as_ref().map_err(SqlError::clone)?.iter().any(|(own, e)| *own == ordinal && reads(e)))
     }
 
+    fn without_generated(&self, mut row: TableRow) -> TableRow {
+        for (value, column) in row.iter_mut().zip(&self.table.columns) {
+            if column.generated && !column.hidden {
+                *value = Datum::Null;
+            }
+        }
+        row
+    }
+
     /// Calls what comes before a row is written: the row to write, or `None` for none.
     pub(crate) async fn before(
         &self,
@@ -236,17 +245,17 @@ impl Triggers {
         changed: &[usize],
     ) -> Result<Option<TableRow>> {
         // Generated columns are computed after the triggers, which find NULL there.
-        for (value, column) in new.iter_mut().flatten().zip(&self.table.columns) {
-            if column.generated && !column.hidden {
-                *value = Datum::Null;
-            }
-        }
+        new = new.map(|new| self.without_generated(new));
         for trigger in self.meant(TriggerTime::Before, true, event) {
             if !self.concerns(stmt, trigger, event, changed)?
                 || !self.holds(stmt, trigger, old, new.as_ref()).await?
             {
                 continue;
             }
+            // Generated columns follow from the others, so they cannot make an update differ.
+            let compared = old.filter(|_| trigger.desc.compares_rows());
+            let compared = compared.map(|old| self.without_generated(old.clone()));
+            let old = compared.as_ref().or(old);
             let call =
                 TriggerCall { table: &self.table, trigger, event, old, new: new.as_ref(), written: None };
             let Some(row) = Box::pin(measured(stmt, stmt, &call)).await? else { return Ok(None) };

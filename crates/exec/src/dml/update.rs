@@ -3,7 +3,7 @@
 use std::collections::{HashMap, HashSet};
 
 use meridian_catalog::TriggerEvent;
-use meridian_datum::{Batch, Datum, Result};
+use meridian_datum::{Batch, DataType, Datum, Result};
 use meridian_kv_api::{KvWrite, Locking};
 use meridian_plan::{Expr, Plan};
 use meridian_types::Key;
@@ -62,14 +62,14 @@ pub(super) async fn run(
         while let Some(batch) = rows.take(stmt, next).await? {
             let mut changes = Changes::default();
             reader.add(&batch, &mut changes);
-            updated += target.apply(changes, &input.types, out).await?;
+            updated += reader.apply(changes, &input.types, out).await?;
             next += 1;
         }
         return Ok(updated);
     }
     while !reader.is_done {
         let changes = reader.read(rows_max).await?;
-        updated += target.apply(changes, &input.types, out).await?;
+        updated += reader.apply(changes, &input.types, out).await?;
     }
     Ok(updated)
 }
@@ -81,19 +81,23 @@ struct Reader<'a, 't> {
     assignments: &'a [(usize, Expr)],
     keeps_rest: bool,
     may_repeat: bool,
-    /// Keys of the rows read so far, if `may_repeat`. A row is updated only for its first match.
+    /// `true` if a trigger may skip a row that has further matches. The next one is tried then.
+    may_skip: bool,
+    /// Keys of the rows read so far if `may_repeat`, or of those written if `may_skip`. A row is updated only once.
     seen: HashSet<Key>,
     is_done: bool,
 }
 
 impl<'a, 't> Reader<'a, 't> {
     fn new(target: &'a Target<'t>, input: &'a Plan, assignments: &'a [(usize, Expr)]) -> Result<Self> {
+        let may_repeat = super::may_repeat(input);
         Ok(Reader {
             target,
             op: target.input(input)?,
             assignments,
             keeps_rest: target.plan.returning.is_some() && input.types.len() > target.plan.width(),
-            may_repeat: super::may_repeat(input),
+            may_repeat,
+            may_skip: may_repeat && target.has_before_triggers(TriggerEvent::Update),
             seen: HashSet::new(),
             is_done: false,
         })
@@ -144,7 +148,10 @@ impl<'a, 't> Reader<'a, 't> {
             if self.may_repeat {
                 let mut fresh = Vec::with_capacity(batch.len());
                 for row in 0..batch.len() {
-                    if self.seen.insert(target.key(&batch.row(row)[..target.plan.width()])?) {
+                    let key = target.key(&batch.row(row)[..target.plan.width()])?;
+                    let is_fresh =
+                        if self.may_skip { !self.seen.contains(&key) } else { self.seen.insert(key) };
+                    if is_fresh {
                         fresh.push(row as u32);
                     }
                 }
@@ -161,6 +168,23 @@ impl<'a, 't> Reader<'a, 't> {
             values.into_iter().for_each(|column| batch.push_column(column));
             return Ok(Some(batch));
         }
+    }
+
+    /// Writes changes that were read, and returns their number.
+    async fn apply(&mut self, changes: Changes, input: &[DataType], out: &mut Vec<Batch>) -> Result<u64> {
+        let target = self.target;
+        if !self.may_skip {
+            return target.apply(changes, input, out).await;
+        }
+        let mut updated = 0;
+        for one in changes.one_by_one() {
+            let key = target.key(&one.old[0])?;
+            if !self.seen.contains(&key) && target.apply(one, input, out).await? > 0 {
+                self.seen.insert(key);
+                updated += 1;
+            }
+        }
+        Ok(updated)
     }
 
     /// Splits a batch from [`Self::next`] into old and new rows.
@@ -254,7 +278,7 @@ pub(crate) async fn write(
     }
     let Some(triggers) = &target.triggers else { return Ok(()) };
     // `UPDATE OF` triggers go by the assigned columns. `changed` lists all columns if there is a BEFORE trigger.
-    let (_, assigned) = target.events_and_columns();
+    let assigned = target.trigger_columns();
     Box::pin(triggers.after(stmt, TriggerEvent::Update, old, new, &assigned)).await
 }
 

@@ -157,6 +157,9 @@ async fn resolve(
                         unwritten.flush(target).await?;
                     }
                     let (mut old, mark) = stored.row(target, conflict).await?;
+                    if target.is_taken(&old)? {
+                        return Err(second_time());
+                    }
                     if large::in_row(&old) {
                         large::load_conflicting(target, on_conflict, &mut old).await?;
                     }
