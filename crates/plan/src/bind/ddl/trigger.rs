@@ -128,8 +128,9 @@ impl DdlBinder<'_> {
                     .with_detail("This operation is not supported for views."));
             }
             TriggerAction::Enable { name, enabled, with_keys, only, .. } => {
-                let has_keys =
-                    !table.foreign_keys.is_empty() || !self.ctx.snapshot.keys_to(table.id).is_empty();
+                let has_keys = !table.foreign_keys.is_empty()
+                    || !self.ctx.snapshot.keys_to(table.id).is_empty()
+                    || !self.ctx.snapshot.keys_to_rows(&table).is_empty();
                 if *with_keys && has_keys && !who.is_superuser() {
                     let message = "permission denied: the triggers of foreign keys are system triggers";
                     return Err(SqlError::new(SqlState::INSUFFICIENT_PRIVILEGE, message)
