@@ -30,6 +30,8 @@ pub struct Reach {
     changes_transaction: bool,
     /// One of the routines is volatile, and has a statement that writes or locks rows.
     has_writes: bool,
+    /// One of the routines looks at the values that its session has drawn, or changes a counter or a setting.
+    pub shares_session_state: bool,
 }
 
 impl Reach {
@@ -174,6 +176,8 @@ impl CatalogSnapshot {
         for name in names_in(text) {
             reach.changes_transaction |= name == "exception" || name == "create";
             reach.is_dynamic |= name == "execute";
+            reach.shares_session_state |=
+                matches!(name.as_str(), "currval" | "lastval" | "setval" | "set_config");
             let entry = of_name(&name);
             open.extend(self.tables_with(entry).filter(|t| t.name == name).map(|t| ObjectId::from(t.id)));
             open.extend(self.objects_with(entry).filter(|o| o.head().name == name).map(Object::id));

@@ -126,7 +126,12 @@ impl Pace {
             is_observed |= trigger.is_of_rows
                 && volatile().any(names_tables)
                 && early_routines(trigger).any(names_tables);
+            // `currval` in a trigger must give the value of its own row's default, and not that of a later row.
+            is_observed |= trigger.is_of_rows
+                && early_routines(trigger).any(|id| stmt.catalog.reach(id).shares_session_state);
         });
+        // RETURNING must find what the INSTEAD OF trigger of its own row has left.
+        is_observed |= plan.is_instead() && plan.returning.iter().flatten().any(Expr::has_effects);
         Pace::unless(is_observed, stmt)
     }
 
