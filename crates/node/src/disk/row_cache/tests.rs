@@ -1,3 +1,5 @@
+mod model;
+
 use std::time::{Duration, Instant};
 
 use meridian_mvcc::{KeptRows, Marks, ScanOptions};
