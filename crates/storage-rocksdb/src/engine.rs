@@ -420,6 +420,10 @@ impl Engine for RocksEngine {
         self.make_file(bytes, next)
     }
 
+    fn file_bounds(&self, file: &[u8]) -> Option<(Key, Key)> {
+        crate::table_file::bounds(file)
+    }
+
     fn place(&self, files: &Span) -> Result<(), StorageError> {
         self.health.check()?;
         self.place_files(files)

@@ -1,4 +1,4 @@
-//! Finds the bad blocks of a table file, and works out how to mend each. It changes nothing.
+//! Reads a table file without RocksDB, to find its bounds, or its bad blocks and how to mend each. It changes nothing.
 //!
 //! RocksDB can neither skip a block nor drop a file of level 0, so a block is mended in its place, at its size. A block
 //! that ends in zeros and has the right checksum is an empty block, or a filter that lets every key pass.
@@ -211,6 +211,19 @@ fn entries(block: &[u8]) -> io::Result<Vec<(Vec<u8>, &[u8])>> {
     Ok(found)
 }
 
+/// The contents of a block that comes with its trailer.
+fn uncompressed(block: &[u8]) -> io::Result<Vec<u8>> {
+    let (mut stored, trailer) = block.split_last_chunk::<TRAILER>().ok_or_else(unknown)?;
+    match trailer[0] {
+        UNCOMPRESSED => Ok(stored.to_vec()),
+        LZ4 => {
+            let size = varint(&mut stored)? as usize;
+            lz4_flex::block::decompress(stored, size).map_err(|_| unknown())
+        }
+        _ => Err(unknown()),
+    }
+}
+
 /// How the index blocks of a file are encoded.
 #[derive(Clone, Copy)]
 struct IndexFormat {
@@ -293,15 +306,7 @@ impl Inspection<'_> {
     /// The uncompressed contents of a block that holds no keys of a family.
     fn contents(&mut self, at: Handle) -> io::Result<Option<Vec<u8>>> {
         let Some(block) = self.read(at, true)? else { return Ok(None) };
-        let (mut stored, trailer) = block.split_at(at.size as usize);
-        match trailer[0] {
-            UNCOMPRESSED => Ok(Some(stored.to_vec())),
-            LZ4 => {
-                let size = varint(&mut stored)? as usize;
-                lz4_flex::block::decompress(stored, size).map(Some).map_err(|_| unknown())
-            }
-            _ => Err(unknown()),
-        }
+        uncompressed(&block).map(Some)
     }
 
     /// Changes only the block's end. Zeros in the place of encrypted rows would give away their key stream.
@@ -437,6 +442,49 @@ pub(crate) fn inspect(file: &StoredFile, size: u64, keys: &Span, leaves: Leaves)
     let mut inspection = Inspection { file, size, sums: sums_of(&footer), patches };
     let is_kept = inspection.check_all(Handle { offset, size: meta_size }, keys, leaves)?;
     Ok(if is_kept { Verdict::Patches(inspection.patches) } else { Verdict::Lost })
+}
+
+/// The first and the last key of a table in memory. `None` if a block on the way to them is bad or not understood.
+pub(crate) fn bounds(file: &[u8]) -> Option<(Key, Key)> {
+    let footer_at = file.len().checked_sub(FOOTER)?;
+    let (footer, footer_at) = (&file[footer_at..], footer_at as u64);
+    if !is_sound_footer(footer, footer_at) || u32_at(footer, 41) != VERSION {
+        return None;
+    }
+    let contents = |at: Handle| -> Option<Vec<u8>> {
+        let block = file.get(at.offset as usize..)?.get(..(at.size as usize).checked_add(TRAILER)?)?;
+        if sums_of(footer).fit(block, at.offset) { uncompressed(block).ok() } else { None }
+    };
+    let size = u64::from(u32_at(footer, 13));
+    let meta = contents(Handle { offset: footer_at.checked_sub(size + TRAILER as u64)?, size })?;
+    let named = entries(&meta).ok()?;
+    let find = |prefix: &[u8]| -> Option<Handle> {
+        let (_, value) = named.iter().find(|(name, _)| name.starts_with(prefix))?;
+        handle(&mut &value[..]).ok()
+    };
+    // A range deletion may reach beyond the keys.
+    if find(RANGE_DELETIONS).is_some() {
+        return None;
+    }
+    let properties = contents(find(PROPERTIES)?)?;
+    let properties = entries(&properties).ok()?;
+    let has =
+        |name: &[u8], byte: u8| properties.iter().any(|(n, value)| n == name && value.first() == Some(&byte));
+    let format = IndexFormat { has_user_keys: has(HAS_USER_KEYS, 1), has_deltas: has(HAS_DELTAS, 1) };
+    let levels = 1 + usize::from(has(INDEX_TYPE, TWO_LEVELS));
+    // The keys of an index only separate blocks, so each bound is read from a block of rows.
+    let outermost = |is_last: bool| -> Option<Key> {
+        let mut block = contents(find(INDEX)?)?;
+        for _ in 0..levels {
+            let children = format.entries(&block).ok()?;
+            let child = if is_last { children.last() } else { children.first() };
+            block = contents(child?.1)?;
+        }
+        let rows = entries(&block).ok()?;
+        let row = if is_last { rows.last() } else { rows.first() };
+        Some(Key::copy_from(row?.0.split_last_chunk::<KEY_SUFFIX>()?.0))
+    };
+    outermost(false).zip(outermost(true))
 }
 
 /// A block in which each entry is a restart point.

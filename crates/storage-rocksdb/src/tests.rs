@@ -68,6 +68,9 @@ impl Engine for Temporary {
     fn sorted_file(&self, bytes: usize, next: &mut NextRow<'_>) -> Result<bytes::Bytes, StorageError> {
         self.engine.sorted_file(bytes, next)
     }
+    fn file_bounds(&self, file: &[u8]) -> Option<(Key, Key)> {
+        self.engine.file_bounds(file)
+    }
     fn place(&self, files: &Span) -> Result<(), StorageError> {
         self.engine.place(files)
     }

@@ -29,6 +29,7 @@ pub fn run<E: Engine>(make: &mut dyn FnMut() -> E) {
     files_are_settled_once(&make());
     files_that_were_placed_may_be_removed(&make());
     files_may_overlap(&make());
+    a_file_tells_its_first_and_last_key(&make());
     a_file_is_taken_in_before_the_rest_of_its_batch(&make());
     for seed in 0..SEEDS {
         matches_an_ordered_map(&make(), seed);
@@ -281,6 +282,18 @@ fn files_may_overlap(engine: &dyn Engine) {
         more = ok(cursor.next());
     }
     assert!(!more);
+}
+
+/// The largest file has many blocks, and several partitions of its index.
+fn a_file_tells_its_first_and_last_key(engine: &dyn Engine) {
+    for count in [1, 2, 300, 60_000] {
+        let keys: Vec<String> = (0..count).map(|n| format!("row {:07} of a file", 7 * n + 3)).collect();
+        let keys: Vec<&str> = keys.iter().map(String::as_str).collect();
+        let made = file(engine, &keys, &"value ".repeat(30));
+        assert_eq!(engine.file_bounds(&made), Some((key(keys[0]), key(keys[count - 1]))), "{count} rows");
+        assert_eq!(engine.file_bounds(&made[..made.len() - 1]), None, "a part of {count} rows");
+    }
+    assert_eq!(engine.file_bounds(&[]), None);
 }
 
 fn random_key(rng: &mut SeededRng) -> Vec<u8> {

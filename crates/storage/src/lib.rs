@@ -266,6 +266,12 @@ pub trait Engine: Reader {
     /// about. Engines of the same kind and build read each other's files.
     fn sorted_file(&self, bytes: usize, next: &mut NextRow<'_>) -> Result<Bytes, StorageError>;
 
+    /// The first and the last key of a [sorted file](Engine::sorted_file). `None` if the engine cannot tell, as for a
+    /// damaged file. The caller must then assume any key.
+    fn file_bounds(&self, _file: &[u8]) -> Option<(Key, Key)> {
+        None
+    }
+
     /// Does ahead what settling these files will have to do, so that it takes little time: their rows are in
     /// [`Family::Data`] from now on, and the files are still there.
     fn place(&self, files: &Span) -> Result<(), StorageError>;

@@ -21,7 +21,7 @@ use std::collections::VecDeque;
 use std::ops::Bound;
 
 use bytes::{Buf, BufMut, Bytes};
-use meridian_types::{SeededRng, Span};
+use meridian_types::{Key, SeededRng, Span};
 use parking_lot::{Mutex, RwLock};
 use rpds::RedBlackTreeMapSync;
 
@@ -369,6 +369,17 @@ impl Engine for MemoryEngine {
         Ok(file.into())
     }
 
+    fn file_bounds(&self, mut file: &[u8]) -> Option<(Key, Key)> {
+        let mut bounds: Option<(&[u8], &[u8])> = None;
+        while !file.is_empty() {
+            let (mut lengths, rest) = file.split_at_checked(8)?;
+            let (key, rest) = rest.split_at_checked(lengths.get_u32() as usize)?;
+            file = rest.get(lengths.get_u32() as usize..)?;
+            bounds = Some((bounds.map_or(key, |(first, _)| first), key));
+        }
+        bounds.map(|(first, last)| (Key::copy_from(first), Key::copy_from(last)))
+    }
+
     fn place(&self, files: &Span) -> Result<(), StorageError> {
         // From before the files are read, so that nobody removes them, and what their rows replace, in between.
         let mut disk = self.disk.lock();
@@ -534,8 +545,6 @@ impl Cursor for MemoryCursor {
 
 #[cfg(test)]
 mod tests {
-    use meridian_types::Key;
-
     use super::*;
 
     fn put(key: &'static str, value: &'static str) -> WriteBatch {

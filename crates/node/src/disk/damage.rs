@@ -308,6 +308,10 @@ impl Engine for Fenced {
         self.engine.sorted_file(bytes, next)
     }
 
+    fn file_bounds(&self, file: &[u8]) -> Option<(Key, Key)> {
+        self.engine.file_bounds(file)
+    }
+
     fn place(&self, files: &Span) -> Result<(), StorageError> {
         self.engine.place(files)
     }

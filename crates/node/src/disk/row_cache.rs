@@ -18,6 +18,8 @@
 //! Reads of older versions and engine snapshots bypass the cache. Scans have their own [`PageCache`] and [`Gaps`], which
 //! are told of writes in the same way. The vacuum alone writes past the caches, because it changes no answer.
 //!
+//! A sorted file evicts what lies between its first and its last row. One that cannot be read evicts its whole shard.
+//!
 //! Memory is bounded. A stripe has parts, each with a young and an old half, and a hit moves a row to the young one. When
 //! the young half is full, it replaces the old one. A larger cache has more parts, so no rehash or eviction takes longer.
 //!
@@ -35,7 +37,7 @@ use meridian_storage::{
     StorageError, Ticket, WriteBatch,
 };
 use meridian_tuning::{shortcut, tunable};
-use meridian_types::{Span, Timestamp};
+use meridian_types::{Key, Span, Timestamp};
 use parking_lot::{Mutex, MutexGuard};
 
 /// Number of independently locked partitions.
@@ -261,10 +263,6 @@ impl RowCache {
         }
     }
 
-    fn has_files(&self, files: &Span) -> bool {
-        self.engine.cursor(Family::Files, files).first() != Ok(false)
-    }
-
     /// The versions that a group's files can hold: those of its shard, since a split settles all files first.
     pub(super) fn versions_of(&self, files: &Span) -> Span {
         let group =
@@ -275,13 +273,33 @@ impl RowCache {
         shard.map_or(Span::ALL, |shard| version::versions_in(&shard.span))
     }
 
+    /// The versions between the bounds of each file. `None` if a file is lost, or its bounds cannot be read.
+    fn bounds_of(&self, files: &Span) -> Option<Vec<Span>> {
+        let (mut cursor, mut spans) = (self.engine.cursor(Family::Files, files), Vec::new());
+        let mut more = cursor.first().ok()?;
+        while more {
+            let (first, last) = self.engine.file_bounds(cursor.value())?;
+            // The caches speak for whole rows.
+            let (first, last) =
+                (version::split(first.as_bytes()).ok()?.0, version::split(last.as_bytes()).ok()?.0);
+            spans.push(Span::new(Key::copy_from(first), Key::copy_from(last).prefix_end()));
+            more = cursor.next().ok()?;
+        }
+        Some(spans)
+    }
+
+    /// The versions that these files may bring in. Empty if there are no files.
+    fn reach_of(&self, files: &Span) -> Vec<Span> {
+        self.bounds_of(files).unwrap_or_else(|| vec![self.versions_of(files)])
+    }
+
     /// The versions that the batch may bring in by files. Every split and every removal of a table settles, mostly nothing.
     fn settled_by(&self, batch: &WriteBatch) -> Vec<Span> {
         let settled = |mutation: &Mutation| match mutation {
-            Mutation::Settle { files } if self.has_files(files) => Some(self.versions_of(files)),
-            _ => None,
+            Mutation::Settle { files } => self.reach_of(files),
+            _ => Vec::new(),
         };
-        if batch.moves_files() { batch.mutations().iter().filter_map(settled).collect() } else { Vec::new() }
+        if batch.moves_files() { batch.mutations().iter().flat_map(settled).collect() } else { Vec::new() }
     }
 
     /// Updates a cached row with a new version. `None` evicts the row.
@@ -395,15 +413,21 @@ impl Engine for RowCache {
         self.engine.sorted_file(bytes, next)
     }
 
+    fn file_bounds(&self, file: &[u8]) -> Option<(Key, Key)> {
+        self.engine.file_bounds(file)
+    }
+
     fn place(&self, files: &Span) -> Result<(), StorageError> {
-        if !self.has_files(files) {
+        let before = self.reach_of(files);
+        if before.is_empty() {
             return Ok(());
         }
-        let before = self.versions_of(files);
         let placed = self.engine.place(files);
-        self.forget(&before);
-        // The shard may have grown meanwhile.
-        self.forget(&self.versions_of(files));
+        before.iter().for_each(|versions| self.forget(versions));
+        // More files may have come meanwhile, or the shard may have grown.
+        for versions in self.reach_of(files).iter().filter(|versions| !before.contains(versions)) {
+            self.forget(versions);
+        }
         placed
     }
 

@@ -3,8 +3,8 @@ mod model;
 use std::time::{Duration, Instant};
 
 use meridian_mvcc::{KeptRows, Marks, ScanOptions};
-use meridian_storage::MemoryEngine;
-use meridian_types::{Key, KeyValues};
+use meridian_storage::{Hole, MemoryEngine};
+use meridian_types::KeyValues;
 use rand::rngs::SmallRng;
 use rand::{Rng, SeedableRng};
 
@@ -163,6 +163,42 @@ fn a_page_of_loaded_rows_serves_reads_below_the_one_that_kept_it() {
     let get = |at, marks| KeptRows::new(&cache, ts(at), marks, None).unwrap().get(b"a");
     let marks = Marks { shown: [(ts(10), Some(ts(20)))].into(), ..Marks::default() };
     assert_eq!([get(20, None), get(15, Some(&marks))], [Some(Some(Bytes::from("x"))), None]);
+}
+
+#[test]
+fn a_file_evicts_the_keys_between_its_bounds_and_a_lost_one_all() {
+    for (is_placed, is_lost) in [(false, false), (true, false), (false, true), (true, true)] {
+        let engine = Arc::new(MemoryEngine::default());
+        let cache = RowCache::new(engine.clone(), 1 << 20, PageCache::new(1 << 20, 1), Gaps::new(0, 1));
+        let kept = || KeptRows::new(&cache, ts(50), None, None).unwrap();
+        for key in 0..6 {
+            put(&cache, &[key], 10, b"x");
+            value(&cache, &[key], 50);
+            kept().warm(&Span::new(Key::new(vec![key]), Some(Key::new(vec![key + 1])))).unwrap();
+        }
+        let (mut keys, mut batch) = ([2_u8, 4].into_iter(), WriteBatch::new());
+        let next = &mut |row: &mut Vec<u8>, stored: &mut Vec<u8>| {
+            let Some(key) = keys.next() else { return false };
+            meridian_mvcc::push_version((row, stored), &[key], ts(20), None);
+            true
+        };
+        batch.put(Family::Files, "file", cache.sorted_file(usize::MAX, next).unwrap());
+        cache.write(batch, Durability::Buffered).unwrap();
+        if is_lost {
+            engine.spoil(Hole { family: Family::Files, span: Span::ALL }, Vec::new(), false);
+        }
+        if is_placed {
+            cache.place(&Span::ALL).unwrap();
+        } else {
+            let mut batch = WriteBatch::new();
+            batch.settle(Span::ALL);
+            cache.write(batch, Durability::Buffered).unwrap();
+        }
+        let wanted: &[u8] = if is_lost { &[] } else { &[0, 1, 5] };
+        let rows = (0..6).filter(|key| matches!(cache.recall(&row(&[*key])), Recall::Newest { .. }));
+        assert_eq!(rows.collect::<Vec<u8>>(), wanted);
+        assert_eq!((0..6).filter(|key| kept().get(&[*key]).is_some()).collect::<Vec<u8>>(), wanted);
+    }
 }
 
 /// In the other order, a scan between the two steps keeps a page that lacks the rows of an ingested file.
