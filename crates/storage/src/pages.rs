@@ -60,7 +60,6 @@ struct Entry {
 /// A scan that wants to keep its page.
 #[derive(Debug)]
 struct Pending {
-    number: u64,
     member: Option<FamilyMember>,
     raced: Mutex<Raced>,
 }
@@ -76,8 +75,6 @@ struct Raced {
 #[derive(Debug, Default)]
 struct State {
     pages: ByMember<Pages>,
-    pending: Vec<Pending>,
-    next_number: u64,
     /// What is scanned once, as by a backup, is not worth its memory.
     scanned: ByMember<SpanSet>,
     /// Where the search for a page that can go stopped last.
@@ -174,6 +171,9 @@ impl Entry {
 #[derive(Debug)]
 pub struct PageCache {
     state: ReadMostly<State>,
+    /// The fillings have a lock of their own: most scans turn out too short to keep, and must not stop other reads.
+    /// Writers read the list while they hold `state`, so no page is kept between that and their marks.
+    pending: Mutex<Vec<Arc<Pending>>>,
     /// There may be pages, or scans that want to keep one. Until then reads and writes need no lock.
     is_in_use: AtomicBool,
     held: HeldBytes,
@@ -187,7 +187,7 @@ pub struct PageCache {
 #[derive(Debug)]
 pub struct Filling<'a> {
     cache: &'a PageCache,
-    number: u64,
+    pending: Arc<Pending>,
     /// The next page, before which this one has to end.
     pub next: Option<Arc<KeptPage>>,
 }
@@ -197,6 +197,7 @@ impl PageCache {
     pub fn new(bytes_max: usize, rows_min: usize) -> Self {
         PageCache {
             state: ReadMostly::default(),
+            pending: Mutex::default(),
             is_in_use: AtomicBool::new(false),
             held: HeldBytes::default(),
             bytes_max: AtomicUsize::new(bytes_max),
@@ -291,15 +292,14 @@ impl PageCache {
             return None;
         }
         self.is_in_use.store(true, Ordering::SeqCst);
-        let mut state = self.state.write();
-        state.next_number += 1;
-        let number = state.next_number;
         let raced = Mutex::new(Raced { known: versions.clone(), rows: Vec::new() });
-        state.pending.push(Pending { number, member, raced });
+        let pending = Arc::new(Pending { member, raced });
+        self.pending.lock().push(Arc::clone(&pending));
+        let state = self.state.read();
         let own = state.pages.get(member).into_iter();
         let mut later = own.flat_map(|own| own.after(versions.start.as_bytes())).take(2);
         let next = later.find(|entry| SMALL_ROWS.is_reached_by(entry.page.rows.len()));
-        Some(Filling { cache: self, number, next: next.map(|entry| Arc::clone(&entry.page)) })
+        Some(Filling { cache: self, pending, next: next.map(|entry| Arc::clone(&entry.page)) })
     }
 
     /// Versions were written to the engine, or removed. `push_row` appends the row of a version's key to a buffer.
@@ -310,12 +310,14 @@ impl PageCache {
         }
         // Writes share the lock with reads. Only a page that they wear out needs it alone.
         let state = self.state.read();
+        // A filling that begins later finds these writes in the engine.
+        let fillings = self.pending.lock().clone();
         let (mut row, mut worn) = (Vec::new(), Vec::new());
         // Keys of a batch mostly ascend, and many lie in one page, or between the same two.
         let mut last: Option<&Entry> = None;
         let mut free: Option<(&[u8], Option<&Key>)> = None;
         while let Some(key) = keys.next() {
-            for pending in &state.pending {
+            for pending in &fillings {
                 let mut raced = pending.raced.lock();
                 if raced.known.contains(key) {
                     row.clear();
@@ -366,10 +368,10 @@ impl PageCache {
         let mut state = self.state.write();
         state.pages.values_mut().for_each(|pages| pages.remove(versions));
         state.pages.prune(Pages::is_empty);
-        for pending in &mut state.pending {
-            let known = &mut pending.raced.get_mut().known;
-            if known.overlaps(versions) {
-                known.end = Some(versions.start.clone());
+        for pending in self.pending.lock().iter() {
+            let mut raced = pending.raced.lock();
+            if raced.known.overlaps(versions) {
+                raced.known.end = Some(versions.start.clone());
             }
         }
     }
@@ -404,10 +406,8 @@ impl Filling<'_> {
     /// Keeps the page, with marks for the writes since the scan began. False if those were too many.
     pub fn keep(self, page: KeptPage) -> bool {
         let mut state = self.cache.state.write();
-        let pending = state.pending.iter_mut().find(|pending| pending.number == self.number);
-        let pending = pending.expect("a filling is pending until it is dropped");
-        assert_eq!(pending.member, page.span.member(), "a filling has watched another member");
-        let raced = pending.raced.get_mut();
+        assert_eq!(self.pending.member, page.span.member(), "a filling has watched another member");
+        let raced = self.pending.raced.lock();
         raced
             .rows
             .iter()
@@ -428,7 +428,7 @@ impl Filling<'_> {
 
 impl Drop for Filling<'_> {
     fn drop(&mut self) {
-        self.cache.state.write().pending.retain(|pending| pending.number != self.number);
+        self.cache.pending.lock().retain(|pending| !Arc::ptr_eq(pending, &self.pending));
     }
 }
 
