@@ -41,6 +41,8 @@ pub struct KeptRows<'a> {
     scanner: Scanner<'a, dyn Reader + 'a>,
     pages: &'a PageCache,
     view: View<'a>,
+    /// The request has many scans. They keep no new pages, which would each need a cursor of their own.
+    shares_cursor: bool,
     /// The page used last. The keys of one request are usually close together.
     last: Option<Arc<KeptPage>>,
     row: Vec<u8>,
@@ -61,6 +63,7 @@ impl<'a> KeptRows<'a> {
             scanner,
             pages: reader.pages()?,
             view: View { at, marks },
+            shares_cursor: hull.is_some(),
             last: None,
             row: Vec::new(),
         })
@@ -122,7 +125,7 @@ impl<'a> KeptRows<'a> {
                 self.last = None;
             }
         } else {
-            fills = fills && pages.was_scanned(member, &version::versions_in(span).start);
+            fills &= !self.shares_cursor;
         }
         let filling = fills.then(|| pages.begin(member, &version::versions_in(span))).flatten();
         // An older read replaces a page only by one that serves the present too.
@@ -199,18 +202,15 @@ impl<'a> KeptRows<'a> {
         let lasting = lasting.filter(|_| held.is_some());
         let page = page.finish(held);
         let end = page.resume.map_or(span.end, |rest| Some(rest.start));
-        let mut is_kept = false;
-        if counts {
-            let span = Span::new(span.start, end.clone()).of_member(member);
-            let versions = version::versions_in(&span);
-            self.pages.note_scanned(member, versions.clone());
-            if let Some((filling, (since, newer))) = lasting {
-                let kept = KeptPage::new(versions, span, page.rows.clone(), since);
-                newer.iter().for_each(|row| kept.mark(row.as_bytes()));
-                is_kept = filling.keep(kept);
-            }
-        }
-        Ok(Read { rows: page.rows, end, is_kept })
+        let Some((filling, (since, newer))) = lasting else {
+            return Ok(Read { rows: page.rows, end, is_kept: false });
+        };
+        // The caller treats these rows as the engine's: it reads further pages side by side, and keeps no columns yet.
+        let rows = page.rows.without_derived();
+        let span = Span::new(span.start, end.clone()).of_member(member);
+        let kept = KeptPage::new(version::versions_in(&span), span, page.rows, since);
+        newer.iter().for_each(|row| kept.mark(row.as_bytes()));
+        Ok(Read { rows, end, is_kept: filling.keep(kept) })
     }
 }
 

@@ -1,4 +1,4 @@
-//! Pages of rows that stay in memory, because they are read again and again (docs/decisions/0062).
+//! Pages of rows that stay in memory, because they were scanned or are probed often (docs/decisions/0062).
 //!
 //! A page has the newest version of every row in its span. So it answers any read at or above the newest of them, without a
 //! look at the engine. A write marks its row in the page, and reads of that row go to the engine from then on.
@@ -23,7 +23,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 
 use meridian_tuning::tunable;
-use meridian_types::{ByMember, FamilyMember, HeldBytes, Key, ReadMostly, Span, SpanSet, limits};
+use meridian_types::{ByMember, FamilyMember, HeldBytes, Key, ReadMostly, Span, limits};
 use parking_lot::Mutex;
 
 use crate::KeptPage;
@@ -31,9 +31,6 @@ use crate::KeptPage;
 tunable! {
     /// Scans that stop and go on leave small pages between others. A page that is read anew takes their place.
     const SMALL_ROWS: usize = limits::SCAN_PAGE_ROWS / 4, small = 2;
-
-    /// Spans that are remembered as scanned once.
-    const SCANNED_MAX: usize = 4_096, small = 8;
 }
 
 /// A page gives way to a new one when scans have read so many times what the cache holds, and not this page. Were the
@@ -75,8 +72,6 @@ struct Raced {
 #[derive(Debug, Default)]
 struct State {
     pages: ByMember<Pages>,
-    /// What is scanned once, as by a backup, is not worth its memory.
-    scanned: ByMember<SpanSet>,
     /// Where the search for a page that can go stopped last.
     hand: (Option<FamilyMember>, Key),
 }
@@ -272,20 +267,6 @@ impl PageCache {
         }
     }
 
-    /// A span was scanned: the next time its rows are kept.
-    pub fn note_scanned(&self, member: Option<FamilyMember>, versions: Span) {
-        let mut state = self.state.write();
-        if SCANNED_MAX.is_reached_by(state.scanned.values().map(SpanSet::len).sum()) {
-            state.scanned = ByMember::default();
-        }
-        state.scanned.entry(member).insert(versions);
-    }
-
-    /// True if a key was scanned before.
-    pub fn was_scanned(&self, member: Option<FamilyMember>, key: &Key) -> bool {
-        self.state.read().scanned.get(member).is_some_and(|scanned| scanned.contains(key))
-    }
-
     /// To be called before a scan that wants to keep its page looks at the engine. `None` while the cache is off.
     pub fn begin(&self, member: Option<FamilyMember>, versions: &Span) -> Option<Filling<'_>> {
         if self.bytes_max() == 0 {
@@ -452,10 +433,8 @@ mod tests {
         let found = cache.find(None, &[page]).is_some_and(|page| page.is_current(&(0..1)));
         cache.note_read(1);
         if !found {
-            let filling =
-                cache.was_scanned(None, &span(page).start).then(|| cache.begin(None, &span(page))).flatten();
+            let filling = cache.begin(None, &span(page));
             meanwhile();
-            cache.note_scanned(None, span(page));
             if let Some(filling) = filling
                 && let Some(held) = filling.room(1_000)
             {
@@ -471,9 +450,9 @@ mod tests {
     }
 
     #[test]
-    fn the_second_scan_keeps_pages_until_writes_wear_them_out() {
+    fn the_first_scan_keeps_pages_until_writes_wear_them_out() {
         let cache = PageCache::new(1 << 20, 1);
-        assert_eq!([0; 3].map(|_| found_of(&cache, 0..10)), [0, 0, 10]);
+        assert_eq!([0; 3].map(|_| found_of(&cache, 0..10)), [0, 10, 10]);
         write(&cache, &[&[7, 1], &[2], &[2, 9], &[200]]);
         assert_eq!(cache.find(None, &[7]).unwrap().get(&[7]).map(|value| value.is_some()), Some(true));
         assert!(cache.find(None, &[2]).is_none());
@@ -485,7 +464,6 @@ mod tests {
     #[test]
     fn a_page_knows_the_writes_that_came_while_it_was_read() {
         let cache = PageCache::new(1 << 20, 1);
-        found_of(&cache, 0..4);
         scan(&cache, 0, || cache.forget(&Span::ALL));
         scan(&cache, 1, || write(&cache, &[&[1, 1]]));
         scan(&cache, 2, || write(&cache, &[&[1, 2], &[3]]));
@@ -498,7 +476,7 @@ mod tests {
     #[test]
     fn a_table_that_does_not_fit_is_found_in_part_and_gives_way_when_it_is_idle() {
         let cache = PageCache::new(21_000, 1);
-        assert_eq!([0; 5].map(|_| found_of(&cache, 0..60)), [0, 0, 20, 20, 20]);
+        assert_eq!([0; 5].map(|_| found_of(&cache, 0..60)), [0, 20, 20, 20, 20]);
         let later: Vec<usize> = (0..30).map(|_| found_of(&cache, 100..110)).collect();
         assert_eq!(later.last(), Some(&10), "{later:?}");
         assert!(cache.bytes() <= 21_000);

@@ -157,6 +157,14 @@ impl KeyValues {
         (self.packed.keys.slice(from.0..to.0), self.packed.values.slice(from.1..to.1))
     }
 
+    /// The same pairs, sharing their bytes, for which [`KeyValues::derived`] is `None`.
+    #[must_use]
+    pub fn without_derived(&self) -> KeyValues {
+        let Packed { keys, values, ends, .. } = &*self.packed;
+        let packed = Packed { keys: keys.clone(), values: values.clone(), ends: ends.clone(), kept: None };
+        KeyValues { packed: Arc::new(packed), pairs: self.pairs.clone() }
+    }
+
     /// Where these pairs are some of those that stay in memory: all of those, which of them these are, and what was made of them.
     pub fn derived(&self) -> Option<(KeyValues, Range<usize>, &Derived)> {
         let derived = &self.packed.kept.as_ref()?.derived;

@@ -118,7 +118,7 @@ async fn plans_change_no_answer() {
     client.batch_execute("SET plan_cache_mode = force_generic_plan").await.unwrap();
     assert_eq!(uses_index("open").await, uses_index("done").await);
 
-    // The second scan of a table keeps its pages and their columns, which have to follow what happens to it.
+    // Scans keep a table's pages and their columns, which have to follow what happens to it.
     rows(&client, "SELECT sum(size) FROM part").await;
     let buffers = rows(&client, "EXPLAIN (ANALYZE, BUFFERS) SELECT sum(size) FROM part").await.join("\n");
     assert!(buffers.contains(" read=0"), "{buffers}");

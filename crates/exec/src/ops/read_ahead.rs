@@ -306,7 +306,7 @@ impl Rows {
         let unfinished = later.iter().take_while(|part| matches!(part, Part::Reading(_))).count();
         let count = self.pages_at_once.min(BYTES_AT_ONCE / page.bytes().max(1));
         let is_long = DIVIDED_ROWS_MIN.is_reached_by(page.len()) || page.bytes() >= DIVIDED_BYTES_MIN;
-        // Cached pages are not worth a task, and a scan that fills the cache should leave whole pages there.
+        // Cached pages are not worth a task. A page that this scan has just put into the cache does not count as one.
         if count < 2
             || unfinished > count
             || !is_long

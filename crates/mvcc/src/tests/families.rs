@@ -270,7 +270,7 @@ fn a_scan_pays_for_directories_and_not_for_the_rows_of_neighbours() {
         (store.rows(&options, is_cached).len(), store.take_moves())
     };
     let cold = (2_000, 2_001 + 10 * 2 * (STEPS_BEFORE_SEEK.get() as usize + 1));
-    assert_eq!([true, false, false].map(|reverse| cost(&store, reverse, true)), [cold; 3]);
+    assert_eq!([true, false, false].map(|reverse| cost(&store, reverse, true)), [cold, cold, (2_000, 0)]);
     store.commit(rows(MEMBERS[2]), true);
     assert_eq!([true, false].map(|reverse| cost(&store, reverse, true)), [(2_000, 0); 2], "the page stays");
 

@@ -201,6 +201,22 @@ fn a_file_evicts_the_keys_between_its_bounds_and_a_lost_one_all() {
     }
 }
 
+/// The executor divides a scan behind a page that has nothing derived.
+#[test]
+fn the_first_scan_keeps_its_page_unless_it_shares_its_cursor() {
+    let engine = Arc::new(MemoryEngine::default());
+    let cache = RowCache::new(engine, 0, PageCache::new(1 << 20, 1), Gaps::new(0, 1));
+    put(&cache, b"a", 10, b"x");
+    let (span, at) = (&Span::ALL, ts(50));
+    let options = ScanOptions { span, at, reverse: false, limit_rows: 9, limit_bytes: 999, marks: None };
+    let is_cached = |hull: Option<&Span>| {
+        let (rows, _) = KeptRows::new(&cache, at, None, hull).unwrap().scan(&options).unwrap();
+        rows.derived().is_some()
+    };
+    let hulls = [Some(span), Some(span), None, None, Some(span)];
+    assert_eq!(hulls.map(is_cached), [false, false, false, true, true]);
+}
+
 /// In the other order, a scan between the two steps keeps a page that lacks the rows of an ingested file.
 #[test]
 fn the_gaps_of_a_span_are_forgotten_before_its_pages() {
