@@ -378,8 +378,8 @@ tunable! {
     /// A request with at least this many reads shares one cursor among them. Smaller ones fill the row cache.
     const ROWS_AT_ONCE: usize = 16, small = 2;
 
-    /// A request with at least this many point reads first checks whether their whole key range is empty. That is the usual
-    /// case for the uniqueness checks of a load.
+    /// A locking read of at least this many keys first checks whether their whole range is empty. That is the usual case
+    /// for the uniqueness checks of a load. Other reads do not: the check may miss a block that none of their keys loads.
     const LOOK_BETWEEN: usize = 32, small = 2;
 
     /// Rows that are looked at for one page of versions: some ten milliseconds' work.
@@ -418,7 +418,10 @@ fn hull_of_scans(ops: &[ReadOp]) -> Option<Span> {
 pub fn serve(reader: &dyn Reader, serve: &Serve) -> Result<Response, StorageError> {
     let mut results = Vec::with_capacity(serve.ops.len());
     let mut newest = serve.newest;
-    if LOOK_BETWEEN.is_reached_by(serve.ops.len()) && is_nothing_between(reader, &serve.ops)? {
+    if serve.registration.is_some()
+        && LOOK_BETWEEN.is_reached_by(serve.ops.len())
+        && is_nothing_between(reader, &serve.ops)?
+    {
         results.resize(serve.ops.len(), ReadResult::Value(None));
     } else {
         let mut rows = None;
@@ -565,4 +568,46 @@ fn serve_op(
 fn rest_after(span: &Span, last: &Key, reverse: bool) -> Option<Span> {
     let rest = if reverse { span.ending_at(Some(last.clone())) } else { span.starting_at(last.next()) };
     (!rest.is_empty()).then_some(rest)
+}
+
+#[cfg(test)]
+mod tests {
+    use meridian_keys::version;
+    use meridian_storage::{Cursor, Durability, Engine, Family, MemoryEngine, WriteBatch};
+
+    use super::*;
+
+    /// Fails the test at a cursor that may read between rows.
+    struct OnlyRows(MemoryEngine);
+
+    impl Reader for OnlyRows {
+        fn get(&self, family: Family, key: &[u8]) -> Result<Option<Bytes>, StorageError> {
+            self.0.get(family, key)
+        }
+
+        fn cursor<'a>(&'a self, family: Family, span: &Span) -> Box<dyn Cursor + 'a> {
+            assert!(version::is_one_row(span), "a cursor over {span:?}");
+            self.0.cursor(family, span)
+        }
+
+        fn rows<'a>(&'a self) -> Box<dyn Cursor + 'a> {
+            self.0.rows()
+        }
+    }
+
+    /// The readers load only the blocks of each key. A read that needed others would miss every time.
+    #[test]
+    fn a_read_of_many_keys_looks_only_at_their_rows() {
+        let (engine, mut batch, at) = (MemoryEngine::new(), WriteBatch::new(), Timestamp::from_nanos(10));
+        for key in 0..200_u8 {
+            meridian_mvcc::put_version(&mut batch, &[key], at, &[key]);
+        }
+        engine.write(batch, Durability::Buffered).unwrap();
+        let keys = (0..200_u8).step_by(2);
+        let ops = keys.clone().map(|key| ReadOp::Get(Key::new(vec![key]))).collect();
+        let answer = serve(&OnlyRows(engine), &Serve::at(RequestId(1), ops, at, None)).unwrap();
+        let Response::Read { results, .. } = answer else { panic!("the answer is not that of a read") };
+        let values: Vec<_> = keys.map(|key| ReadResult::Value(Some(Bytes::from(vec![key])))).collect();
+        assert_eq!(results, values);
+    }
 }
