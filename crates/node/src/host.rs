@@ -76,6 +76,7 @@ pub(crate) trait Host: Send + Sync + 'static {
     fn start(&self, name: String, hurry: Hurry, work: BoxFuture<'static, ()>);
     /// See [`crate::Driver::disk_job`].
     fn disk_job(&self, op: DiskOp, job: Box<dyn FnOnce() + Send>);
+    fn cores(&self) -> usize;
     fn is_stopped(&self) -> bool;
     fn has(&self, bug: Planted) -> bool;
 }
@@ -197,6 +198,10 @@ impl Host for Arc<Inner> {
 
     fn disk_job(&self, op: DiskOp, job: Box<dyn FnOnce() + Send>) {
         self.driver.disk_job(op, job);
+    }
+
+    fn cores(&self) -> usize {
+        self.driver.cores()
     }
 
     fn is_stopped(&self) -> bool {

@@ -12,6 +12,7 @@ pub mod odd_rows;
 pub(crate) mod readers;
 pub(crate) mod room;
 pub(crate) mod row_cache;
+mod seek_time;
 pub mod shift;
 pub(crate) mod snapshot_rows;
 mod timed_reader;

@@ -13,15 +13,17 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
-use meridian_shard::{Fetch, Input, Response, Serve, ShardError, Sifted, UnfitReason};
+use meridian_shard::{Fetch, Input, ReadOp, Response, Serve, ShardError, Sifted, UnfitReason};
 use meridian_storage::StorageError;
 use meridian_tuning::tunable;
 use meridian_types::Timestamp;
 use parking_lot::Mutex;
 
 use super::Disk;
+use super::seek_time::SeekTime;
 use super::timed_reader::TimedReader;
 use super::warming::{Pass, Warming};
+use crate::NodeClock;
 use crate::counters::Counters;
 use crate::driver::DiskOp;
 use crate::host::Host;
@@ -67,21 +69,25 @@ struct ColdReads {
 
 pub(crate) struct Readers {
     disk: Arc<Disk>,
+    clock: Arc<NodeClock>,
     counters: Arc<Counters>,
     /// The waiters are kept apart from the threads, so that they can be answered while the disk hangs.
     cold: Mutex<ColdReads>,
     /// Parts of reads that have not ended.
     queued: AtomicUsize,
+    seek_time: SeekTime,
     warming: Warming,
 }
 
 impl Readers {
-    pub(crate) fn new(disk: Arc<Disk>, counters: Arc<Counters>) -> Readers {
+    pub(crate) fn new(disk: Arc<Disk>, clock: Arc<NodeClock>, counters: Arc<Counters>) -> Readers {
         Readers {
             disk,
+            clock,
             counters,
             cold: Mutex::default(),
             queued: AtomicUsize::new(0),
+            seek_time: SeekTime::default(),
             warming: Warming::default(),
         }
     }
@@ -133,7 +139,8 @@ impl Readers {
             return host.deliver(waiter, self.check(host, cell, &read, sifted.complete(nothing)));
         }
         self.counters.cold_reads.add(1);
-        let parts = read.serve.divide(PARTS_MAX.piece_of(read.serve.ops.len()));
+        let parts = self.seek_time.parts(PARTS_MAX.piece_of(read.serve.ops.len()), host.cores());
+        let parts = read.serve.divide(parts);
         let number = {
             let mut cold = self.cold.lock();
             // Asked under the lock, so that no read is added after `stop`.
@@ -155,7 +162,11 @@ impl Readers {
     fn read_part(&self, host: &dyn Host, (number, place): (u64, usize), part: &Serve) {
         let is_awaited = |read: &ColdRead| !matches!(&read.waiter, Waiter::Local(to) if to.is_closed());
         let is_awaited = self.cold.lock().by_number.get(&number).is_some_and(is_awaited);
+        let begun = self.clock.mono();
         let answer = is_awaited.then(|| meridian_shard::serve(&TimedReader(&self.disk), part));
+        if is_awaited && part.ops.iter().all(|op| matches!(op, ReadOp::Get(_))) {
+            self.seek_time.note(part.ops.len(), self.clock.mono().since(begun).as_nanos());
+        }
         self.queued.fetch_sub(1, Ordering::Relaxed);
         let (ended, failure) = {
             let mut cold = self.cold.lock();

@@ -104,7 +104,7 @@ impl Replicas {
             elections: Mutex::default(),
             candidates: Candidates::default(),
             recalls: Mutex::default(),
-            readers: Readers::new(disk.clone(), counters.clone()),
+            readers: Readers::new(disk.clone(), clock.clone(), counters.clone()),
             recovery: OnceLock::new(),
         }
     }
