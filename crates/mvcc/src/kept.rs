@@ -12,9 +12,10 @@ use meridian_types::{FamilyMember, Key, KeyValues, Span, Timestamp, limits};
 
 use crate::Marks;
 use crate::planted::{self, Planted};
+use crate::repair::repair;
 use crate::scan::{ScanOptions, Scanner};
 
-/// A scan replaces a changed page if it wants one part in so many of its rows. A shorter one leaves it to other reads.
+/// A scan repairs a changed page if it wants one part in so many of its rows. A shorter one leaves it to other reads.
 const REPLACING_PART: usize = 4;
 
 /// The timestamp of a read, and the versions that are hidden from it.
@@ -113,7 +114,7 @@ impl<'a> KeptRows<'a> {
         let (view, pages, member) = (self.view, self.pages, page_owner(span.sole_member()));
         let (mut fills, mut is_older) = (pages.counts(options.limit_rows), false);
         if let Some(page) = self.page_of(member, span.start.as_bytes()) {
-            let (part, end) = first_part(page, options);
+            let (part, end) = first_part(&page.rows, &page.span, options);
             is_older = !view.sees(page);
             if !is_older && page.is_current(&part) {
                 pages.note_read(part.len());
@@ -121,8 +122,13 @@ impl<'a> KeptRows<'a> {
             }
             fills &= part.len() * REPLACING_PART >= page.rows.len();
             if fills && !is_older {
-                pages.discard(page);
+                let page = Arc::clone(page);
                 self.last = None;
+                if let Some((covered, rows)) = repair(self.reader, pages, page, options)? {
+                    let (part, end) = first_part(&rows, &covered, options);
+                    pages.note_read(part.len());
+                    return Ok((rows.slice(part), rest_from(end, span)));
+                }
             }
         } else {
             fills &= !self.shares_cursor;
@@ -239,28 +245,27 @@ fn rest_from(start: Option<Key>, span: &Span) -> Option<Span> {
 }
 
 /// The rows of a cached page that lie in a span.
-fn inside(page: &KeptPage, span: &Span) -> Range<usize> {
-    let rows = &page.rows;
+fn inside(rows: &KeyValues, span: &Span) -> Range<usize> {
     let end = span.end.as_ref().map_or(rows.len(), |end| rows.count_before(end.as_bytes()));
     rows.count_before(span.start.as_bytes())..end
 }
 
-/// The rows of a cached page that a scan wants, and the key up to which they are complete.
-fn first_part(page: &KeptPage, options: &ScanOptions<'_>) -> (Range<usize>, Option<Key>) {
+/// The rows that a scan wants of a page with all rows of `covered`, and the key up to which they are complete.
+fn first_part(page: &KeyValues, covered: &Span, options: &ScanOptions<'_>) -> (Range<usize>, Option<Key>) {
     let inside = inside(page, options.span);
-    let mut rows = page.rows.slice(inside.clone());
+    let mut rows = page.slice(inside.clone());
     rows.truncate(options.limit_rows);
     rows.truncate_bytes(options.limit_bytes);
     let end = match rows.last() {
         Some((last, _)) if rows.len() < inside.len() => Some(Key::copy_from(last).next()),
-        _ => page.span.end.clone(),
+        _ => covered.end.clone(),
     };
     (inside.start..inside.start + rows.len(), end)
 }
 
 /// The rows of a cached page that a reverse scan wants, and the key from which they are complete.
 fn last_part(page: &KeptPage, options: &ScanOptions<'_>) -> (Range<usize>, Key) {
-    let inside = inside(page, options.span);
+    let inside = inside(&page.rows, options.span);
     let (mut first, mut bytes) = (inside.end, 0);
     while first > inside.start
         && inside.end - first < options.limit_rows

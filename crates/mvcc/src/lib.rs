@@ -34,6 +34,7 @@ mod kept;
 mod marks;
 mod member;
 mod planted;
+mod repair;
 mod rows;
 mod scan;
 mod sections;

@@ -1,4 +1,5 @@
 mod families;
+mod repairs;
 
 use std::collections::BTreeMap;
 

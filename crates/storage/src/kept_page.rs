@@ -3,7 +3,7 @@
 use std::ops::{Range, RangeInclusive};
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 
-use meridian_types::{KeyValues, Span, Timestamp};
+use meridian_types::{Key, KeyValues, Span, Timestamp};
 
 /// A page is worn out when one part in so many of its rows has changed.
 const WORN_PART: usize = 8;
@@ -89,6 +89,30 @@ impl KeptPage {
     pub fn is_current(&self, rows: &Range<usize>) -> bool {
         self.are_unmarked(2 * rows.start..=2 * rows.end)
     }
+
+    /// The first key of a slot. Behind the last slot it is the end of the page.
+    fn start_of(&self, slot: usize) -> Option<Key> {
+        match slot {
+            0 => Some(self.span.start.clone()),
+            _ if slot > 2 * self.rows.len() => self.span.end.clone(),
+            _ if slot % 2 == 1 => Some(Key::copy_from(self.rows.get(slot / 2).0)),
+            _ => Some(Key::copy_from(self.rows.get(slot / 2 - 1).0).next()),
+        }
+    }
+
+    /// Each run of marked slots, in ascending order: its rows in this page, and all its keys. `None` if the page is worn
+    /// out, and so lacks marks.
+    pub fn changes(&self) -> Option<Vec<(Range<usize>, Span)>> {
+        let slots = 2 * self.rows.len() + 1;
+        let is_marked = |slot: usize| self.marked[slot / 64].load(Ordering::SeqCst) & (1 << (slot % 64)) != 0;
+        let (mut changes, mut from) = (Vec::new(), 0);
+        while let Some(first) = (from..slots).find(|slot| is_marked(*slot)) {
+            from = (first + 1..slots).find(|slot| !is_marked(*slot)).unwrap_or(slots);
+            changes
+                .push((first / 2..from / 2, self.span.between(self.start_of(first)?, self.start_of(from))));
+        }
+        (!self.is_worn()).then_some(changes)
+    }
 }
 
 #[cfg(test)]
@@ -108,8 +132,16 @@ mod tests {
         assert_eq!(parts.map(|part| page.is_current(&part)), [true, false, true, false, false, true]);
 
         (200..=255).for_each(|key| page.mark(&[key]));
+        let key = Key::copy_from;
+        let changes = vec![
+            (31..32, Span::new(key(&[62]), Some(key(&[62, 0])))),
+            (64..64, Span::new(key(&[126, 0]), Some(key(&[128])))),
+            (100..100, Span::new(key(&[198, 0]), None)),
+        ];
+        assert_eq!(page.changes(), Some(changes));
         assert!(!page.is_worn(), "keys after the last row share one slot");
         (0..11).for_each(|key| page.mark(&[key]));
         assert!(page.is_worn() && page.get(&[64]).is_none() && !page.is_current(&(65..70)));
+        assert_eq!(page.changes(), None);
     }
 }

@@ -283,6 +283,17 @@ impl PageCache {
         Some(Filling { cache: self, pending, next: next.map(|entry| Arc::clone(&entry.page)) })
     }
 
+    /// Begins a filling that replaces a page. From then on, each write that the page lacks is marked in it, or reaches
+    /// the filling. `None` if the page has left the cache, and so may have missed writes.
+    pub fn begin_repair(&self, page: &Arc<KeptPage>) -> Option<Filling<'_>> {
+        let member = page.span.member();
+        let filling = self.begin(member, &page.versions)?;
+        // The exclusive lock waits for the writers that have missed the filling, and are still marking.
+        let state = self.state.write();
+        let entry = state.pages.get(member).and_then(|own| own.0.get(&page.versions.start));
+        entry.is_some_and(|entry| Arc::ptr_eq(&entry.page, page)).then_some(filling)
+    }
+
     /// Versions were written to the engine, or removed. `push_row` appends the row of a version's key to a buffer.
     pub fn written<'k>(&self, keys: impl Iterator<Item = &'k [u8]>, push_row: impl Fn(&mut Vec<u8>, &[u8])) {
         let mut keys = keys.peekable();
