@@ -33,6 +33,9 @@ pub(crate) struct Candidate {
     adopted: BTreeMap<Slot, LogEntry>,
     /// Set by a hand-over: the ballot whose votes are to be released.
     release: Option<Ballot>,
+    /// The votes for this ballot replace those of an own lease that may still run. After a hand-over to this node, the
+    /// voters' reservations protect the floor instead.
+    replaces_lease: bool,
     resend_at: Timestamp,
     /// Doubles up to the retransmission interval. It starts short, because after a split the other members may create
     /// their replicas a moment later.
@@ -69,6 +72,7 @@ impl Candidate {
             promises: BTreeMap::new(),
             adopted: BTreeMap::new(),
             release,
+            replaces_lease: release.is_none() && now.tt.is_none_or(|tt| !tt.after(core.own_lease_end)),
             resend_at: now.mono + resend_after,
             resend_after,
             give_up_at: now.mono + core.config.campaign,
@@ -250,14 +254,17 @@ impl Replica {
         *role = Role::Candidate(Box::new(candidate));
     }
 
-    /// Ends the campaign and releases its lease votes. That is safe because the ballot never led and never will.
+    /// Ends the campaign and releases its lease votes, since the ballot never led and never will. Votes that have
+    /// replaced those of a running lease stay: a rival would lead below the timestamps promised under it (I-5).
     pub(crate) fn abandon(&mut self, now: Now, out: &mut Outputs) {
         let (core, role) = self.parts();
         let Role::Candidate(candidate) = role else { return };
         let ballot = candidate.ballot;
-        core.voter.void(ballot);
-        for peer in candidate.voting(core) {
-            core.send_durable(peer, Message::ReleaseVote { ballot, successor: ballot.node }, out);
+        if !candidate.replaces_lease {
+            core.voter.void(ballot);
+            for peer in candidate.voting(core) {
+                core.send_durable(peer, Message::ReleaseVote { ballot, successor: ballot.node }, out);
+            }
         }
         role.follow(None, out);
         core.election_at = now.mono + core.jitter();

@@ -117,7 +117,7 @@ impl Core {
         if !self.config.canvasses_at_once || self.gives_way || now.mono.since(asked_at) >= self.config.lease {
             return self.await_leader(now);
         }
-        // A campaign that fails releases its votes, so the old lease must be over on every clock before it (I-5).
+        // A campaign within the old lease could not release its votes if it failed (I-5), so it waits for that end.
         let left = now.tt.map_or(self.config.retry(), |tt| self.own_lease_end.since(tt.earliest()));
         self.election_at = now.mono + left + Duration::from_millis(1);
     }

@@ -36,7 +36,8 @@
 //! - *Hand-over.* The leader stops proposing, waits until its log is chosen and the successor has it, and sends
 //!   [`Message::HandOver`] with its timestamp floor. The successor asks the voters to release the old lease vote
 //!   ([`Message::ReleaseVote`]), then campaigns. Only the successor may get the released votes, because only it knows
-//!   the floor. A candidate that gives up sends the same message for its own ballot, which voids the votes for it.
+//!   the floor. A candidate that gives up sends the same message for its own ballot, which voids the votes for it,
+//!   unless it began to campaign within its own lease.
 //!
 //! Invariants: **I-2** two replicas never choose different commands in one slot. **I-3** a promise, an accept or a
 //! lease vote is durable before it is answered, and a leader counts its own accept only when it is durable. **I-4**

@@ -101,3 +101,16 @@ fn a_leader_in_demand_outlasts_a_silence_of_two_seconds() {
     let trace = run(&mut in_demand(), "isolate n1; advance 2000ms; heal; advance 5000ms");
     assert!(!trace.contains("FOLLOWS") && !trace.contains("LEADS"), "{trace}");
 }
+
+#[test]
+fn a_leader_that_gives_up_a_new_ballot_frees_no_vote_of_its_lease() {
+    let mut world = World::default();
+    // n3 promises a ballot above the leader's in a campaign that fails.
+    run(&mut world, "cluster n1 n2 n3; isolate n3; campaign n3; campaign n1; deliver; advance 1600ms");
+    let trace = run(&mut world, "disk n2 slow; disk n3 slow; heal; propose n1 a; deliver");
+    assert!(trace.contains("n1 -> n2 Prepare 2.1") && !trace.contains("LEADS"), "{trace}");
+    let trace =
+        run(&mut world, "give-way n1 on; deliver; disk n2 fast; disk n3 fast; campaign n2; advance 1400ms");
+    assert!(!trace.contains("LEADS"), "{trace}");
+    assert!(run(&mut world, "advance 6000ms").contains("LEADS"));
+}
