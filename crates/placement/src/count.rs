@@ -45,7 +45,10 @@ impl Cluster {
             };
             let added = missing
                 .and_then(|kind| Some(shard.join(self.destination(shard, None, kind)?, kind, Why::TooFew)));
-            let has_enough = now.voters + now.witnesses >= wanted.voters + wanted.witnesses;
+            let (votes, votes_wanted) = (now.voters + now.witnesses, wanted.voters + wanted.witnesses);
+            if votes < votes_wanted {
+                return added.or_else(|| self.promote_copy(shard));
+            }
             let surplus = match (now.witnesses > wanted.witnesses, now.voters > wanted.voters) {
                 (true, _) => Witness,
                 (false, true) => Voter,
@@ -57,9 +60,11 @@ impl Cluster {
                 let node = step.from.and_then(|from| self.nodes.get(&from));
                 missing.is_none_or(|kind| node.is_some_and(|node| self.is_fit(node, shard.bytes_of(kind))))
             };
+            // A copy keeps its replica when it loses its vote, and so makes no room for a witness.
+            let makes_room = missing == Some(Witness) && votes == votes_wanted;
             added.or_else(|| {
-                self.dismiss(shard, surplus)
-                    .filter(|step| has_enough && self.is_whole(shard) && can_return(step))
+                self.dismiss(shard, surplus, |node| !(makes_room && shard.is_pinned(node)))
+                    .filter(|step| self.is_whole(shard) && can_return(step))
             })
         })
     }
@@ -86,9 +91,16 @@ impl Cluster {
         Some(shard.join(to, Voter, Why::TooFew))
     }
 
-    /// Takes away the member of a kind that is missed least.
-    fn dismiss(&self, shard: &ShardView, kind: MemberKind) -> Option<Move> {
+    /// Gives a copy's read-only replica the vote of a witness for which no node is free.
+    pub(crate) fn promote_copy(&self, shard: &ShardView) -> Option<Move> {
+        let to = self.destination(shard, None, Voter).filter(|to| shard.is_pinned(*to))?;
+        Some(shard.join(to, Voter, Why::TooFew))
+    }
+
+    /// Takes away the member of a kind that is missed least, of those that may go.
+    fn dismiss(&self, shard: &ShardView, kind: MemberKind, may_go: impl Fn(NodeId) -> bool) -> Option<Move> {
         let loss = |node: &_| (self.nearness(shard, Some(*node), None), shard.leader == Some(*node), *node);
-        Some(shard.leave(shard.of_kind(kind).min_by_key(loss)?, None, Why::TooMany))
+        let node = shard.of_kind(kind).filter(|node| may_go(*node)).min_by_key(loss)?;
+        Some(shard.leave(node, None, Why::TooMany))
     }
 }

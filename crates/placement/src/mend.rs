@@ -1,5 +1,6 @@
 //! Replacing what is lost.
 
+use meridian_paxos::MemberKind;
 use meridian_types::NodeId;
 
 use crate::cluster::Cluster;
@@ -20,6 +21,9 @@ impl Cluster {
             let is_too_many = is_one_too_many(shard, from);
             let kind = shard.kind(from)?;
             let to = if is_too_many { None } else { self.destination(shard, Some(from), kind) };
+            if to.is_none() && !is_too_many && kind == MemberKind::Witness {
+                return self.promote_copy(shard);
+            }
             // A replica that served the reads of a region serves nobody in another one.
             let served_region = !shard.votes(from) && shard.policy.names_regions();
             (to.is_some() || is_too_many || served_region).then(|| shard.leave(from, to, Why::Lost))

@@ -401,6 +401,18 @@ fn a_copy_gets_its_replica_and_keeps_it_while_it_is_lost() {
 }
 
 #[test]
+fn a_copy_votes_where_no_node_is_free_for_a_witness() {
+    let three = "node 1 a//m live 50\n node 2 a//n live 50\n node 3 a//o live 50";
+    let of = |nodes: &str, shard: &str| next(&format!("{nodes}\n shard 1 1 {shard} votes=2+1 copy=1 copy=2"));
+    assert_eq!(of(three, "1 2 3 copy=3"), "nothing");
+    assert_eq!(of(three, "1 2 3"), "1: 3 -> nowhere, TooMany");
+    assert_eq!(of(three, "1 2+ 3 copy=3"), "1: new -> 2, TooFew");
+    let four = format!("{three}\n node 4 a//p lost 50");
+    assert_eq!(of(&four, "1 2+ 3 4- copy=3"), "1: new -> 2, TooFew");
+    assert_eq!(of(&four, "1 2 3 4- copy=3"), "1: 4 -> nowhere, Lost");
+}
+
+#[test]
 fn voters_spread_over_regions_without_a_home() {
     let nodes = "
         node 1 a/a1/m1 live 50
