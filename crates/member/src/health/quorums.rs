@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use meridian_kv::VOTERS;
 use meridian_rpc::admin::{NodeAddress, NodeStatus};
 use meridian_shard::ReplicaStatus;
+use meridian_shard::beats::Room;
 use meridian_types::{GroupId, NodeId, limits};
 
 use super::{Survey, too_few_votes};
@@ -39,6 +40,9 @@ impl<'a> Census<'a> {
         let Some(status) = self.statuses.get(&node) else { return Some("does not answer") };
         let reasons = [
             (status.disk_failed, "has a failed disk"),
+            (status.disk.room == Room::Full, "has a full disk"),
+            // It accepts entries, but grants no lease.
+            (status.clock.interval.is_none(), "has an unsure clock"),
             (status.draining, "is drained, and has not restarted"),
             // Without a leader, the description may be that of a replica which a merge has left behind.
             (
@@ -193,9 +197,11 @@ mod tests {
         assert!(at_stake(&cluster(4, &[1, 2, 3], &[3]), 1).ends_with("no quorum: node 3 does not answer"));
         assert_eq!(at_stake(&cluster(4, &[1, 2, 3], &[3]), 4), "", "it has no vote");
         assert_eq!(at_stake(&cluster(1, &[1], &[]), 1), "");
-        let harms: [fn(&mut NodeStatus); 5] = [
+        let harms: [fn(&mut NodeStatus); 7] = [
             |status| status.draining = true,
             |status| status.disk_failed = true,
+            |status| status.disk.room = Room::Full,
+            |status| status.clock.interval = None,
             |status| status.uptime_ns = 0,
             |status| status.replicas.clear(),
             |status| status.replicas[1].is_distrusted = true,
