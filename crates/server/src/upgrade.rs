@@ -38,6 +38,7 @@ struct Node {
     versions: Option<(Spoken, Version)>,
     disk_failed: bool,
     is_starting: bool,
+    is_unsure: bool,
 }
 
 impl Node {
@@ -47,6 +48,7 @@ impl Node {
             versions: seen.status.as_ref().map(|status| (status.spoken, status.version)),
             disk_failed: seen.status.as_ref().is_some_and(|status| status.disk_failed),
             is_starting: seen.status.as_ref().is_some_and(|status| status.uptime_ns < SETTLED_AFTER_NS),
+            is_unsure: seen.status.as_ref().is_some_and(|status| status.clock.interval.is_none()),
         }
     }
 }
@@ -85,6 +87,9 @@ fn advise(nodes: &[Node], mine: Spoken) -> Result<String, String> {
             node.id
         ));
     }
+    if let Some(node) = nodes.iter().find(|n| n.is_unsure) {
+        return Err(format!("wait before you stop a node: the clock of node {} is unsure", node.id));
+    }
     let common = known.map(|(spoken, _)| spoken.newest).min().unwrap_or(cluster);
     if common > cluster {
         return Ok(format!(
@@ -117,6 +122,7 @@ mod tests {
             versions: Some((spoken(newest - 1, newest), Version::new(cluster))),
             disk_failed: false,
             is_starting: false,
+            is_unsure: false,
         }
     }
 
@@ -135,6 +141,7 @@ mod tests {
         assert!(!says(&[node(1, 4, 3), Node { versions: None, ..node(2, 4, 3) }], "away"));
         assert!(!says(&[Node { disk_failed: true, ..node(7, 4, 3) }], "node 7"));
         assert!(!says(&[Node { is_starting: true, ..node(7, 4, 3) }], "node 7 has just started"));
+        assert!(!says(&[Node { is_unsure: true, ..node(7, 4, 3) }], "node 7 is unsure"));
         assert!(!says(&[node(1, 3, 2)], "release between"));
         assert!(!says(&[node(1, 5, 5)], "newer build"));
         assert!(!says(&[node(1, 2, 1)], "stop all nodes"));
