@@ -67,7 +67,7 @@ struct Noted {
     newest: Version,
     /// Its folder's.
     folder: Version,
-    /// When it was last started with another build that speaks something else, in seconds since 1970.
+    /// When it joined with a newer build, or last started with one that speaks something else, in seconds since 1970.
     renewed: u64,
 }
 
@@ -84,6 +84,16 @@ impl Noted {
         record["speaks"] = self.newest.get().into();
         record["folder_version"] = self.folder.get().into();
         record["renewed"] = self.renewed.into();
+    }
+}
+
+/// [`Noted::renewed`] for a node that starts with a build that speaks `newest`. A cluster can also be upgraded by
+/// replacing its nodes, so a new node with a newer build begins a trial too.
+fn renewed(before: Option<Noted>, newest: Version, cluster: Version, now: u64) -> u64 {
+    match before {
+        None if newest <= cluster => 0,
+        Some(before) if before.newest == newest => before.renewed,
+        None | Some(_) => now,
     }
 }
 
@@ -119,11 +129,7 @@ impl Versions {
         let newest = self.spoken().newest;
         let before =
             found.and_then(|found| serde_json::from_slice(found).ok()).map(|found| Noted::of(&found));
-        let renewed = match before {
-            None => 0,
-            Some(before) if before.newest == newest => before.renewed,
-            Some(_) => now,
-        };
+        let renewed = renewed(before, newest, cluster, now);
         let mut complete: Value = serde_json::from_slice(record).map_err(internal)?;
         Noted { newest, folder, renewed }.write(&mut complete);
         Ok(Ok(Bytes::from(complete.to_string())))
@@ -275,6 +281,16 @@ mod tests {
             raise_folder(&log, Version::new(to)).unwrap();
             assert_eq!(folder_version(&log), Ok(Some(Version::new(is))));
         }
+    }
+
+    #[test]
+    fn a_newer_build_is_on_trial_also_on_a_new_node() {
+        let (old, new) = (Version::new(5), Version::new(6));
+        let noted = |newest| Some(Noted { newest, folder: old, renewed: 17 });
+        assert_eq!(renewed(None, new, old, 99), 99);
+        assert_eq!(renewed(None, new, new, 99), 0);
+        assert_eq!(renewed(noted(old), new, old, 99), 99);
+        assert_eq!(renewed(noted(new), new, old, 99), 17);
     }
 
     #[test]
