@@ -92,7 +92,11 @@ impl Binder<'_> {
         let exprs =
             bound.columns.iter().map(|c| (self.draft.new_col(), Expr::column(c.col, c.ty.clone()))).collect();
         self.draft.ctes.push(Rel::Project { input: Box::new(bound.rel), exprs });
-        bound.columns.iter_mut().for_each(|c| c.col = self.draft.new_col());
+        for column in &mut bound.columns {
+            let col = self.draft.new_col();
+            self.copy_collations(&[column.col], &[col]);
+            column.col = col;
+        }
         let (cols, types) = bound.columns.iter().map(|c| (c.col, c.ty.clone())).unzip();
         BoundQuery { rel: Rel::Cte { index, cols, types }, columns: bound.columns }
     }

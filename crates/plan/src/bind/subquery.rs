@@ -266,9 +266,8 @@ impl Binder<'_> {
 
     /// The columns of a correlated subquery's only row, as the fields of a value that is computed once.
     fn shared_row(&mut self, bound: BoundQuery) -> Result<Vec<Expr>> {
-        let ty = super::row::of_columns(
-            &bound.columns.iter().map(|c| (c.name.as_str().into(), c.ty.clone())).collect::<Vec<_>>(),
-        );
+        let fields = bound.columns.iter().map(|c| self.field_of(&c.name, &Expr::column(c.col, c.ty.clone())));
+        let ty = super::row::anonymous(fields.collect());
         let row = super::row::packed(
             bound.columns.iter().map(|c| Expr::column(c.col, c.ty.clone())).collect(),
             ty.clone(),

@@ -119,8 +119,8 @@ impl Binder<'_> {
         if !(may_collate || (has_cases(name) && has_name())) {
             return Ok(self.folded(function, args));
         }
-        if let Some(extreme) = self.collated_extreme(&function, &args)? {
-            return Ok(extreme);
+        if let Some(call) = self.collated_comparison(&function, &args)? {
+            return Ok(call);
         }
         let keying = match args.as_slice() {
             [array, ..] if name == "array_sort" => self.keying(&self.shape(array)?, Need::Order)?,
@@ -161,26 +161,35 @@ impl Binder<'_> {
         self.labelled(call, derived)
     }
 
-    /// `text_larger` and its kin over sort keys; `None` for other calls, and if the bytes decide. Nodes of version 5
-    /// always compare the bytes.
-    fn collated_extreme(&mut self, function: &ResolvedFunction, args: &[Expr]) -> Result<Option<Expr>> {
-        let (wins, loses) = match function.def.name {
-            "text_larger" | "bpchar_larger" => (">", "<="),
-            "text_smaller" | "bpchar_smaller" => ("<", ">="),
+    /// `text_larger`, `bttextcmp` and their kin over sort keys; `None` for other calls, and if the bytes decide. Nodes
+    /// of version 5 always compare the bytes.
+    fn collated_comparison(&mut self, function: &ResolvedFunction, args: &[Expr]) -> Result<Option<Expr>> {
+        let symbols: &[&str] = match function.def.name {
+            "text_larger" | "bpchar_larger" | "array_larger" | "record_larger" => &[">", "<="],
+            "text_smaller" | "bpchar_smaller" | "array_smaller" | "record_smaller" => &["<", ">="],
+            "bttextcmp" | "bpcharcmp" | "btnamecmp" | "btarraycmp" | "jsonb_cmp" => &["<", "=", ">"],
             _ => return Ok(None),
         };
         let ([first, second], true) = (args, self.ctx.snapshot.has(Gate::Sql6)) else { return Ok(None) };
-        let Some(keying) = self.keying_of_call(wins, [first, second])? else { return Ok(None) };
+        let Some(keying) = self.keying_of_call("<", [first, second])? else { return Ok(None) };
         let derived = self.common_collation(args)?;
         let keys = [self.shared(keying.of(first)), self.shared(keying.of(second))];
-        let ty = keys[0].ty();
-        let mut branches = Vec::with_capacity(2);
-        for (symbol, key) in [wins, loses].into_iter().zip(&keys) {
-            let order = lookup_operator(symbol, Some(&ty), &ty)?;
-            branches.push((self.folded(order, keys.to_vec()), key.clone()));
+        let gives_sign = symbols.len() == 3;
+        let results = match gives_sign {
+            true => [-1, 0, 1].map(|sign| Expr::Const(Datum::Int(sign), DataType::Int4)).to_vec(),
+            false => keys.to_vec(),
+        };
+        let (of_keys, ty) = (keys[0].ty(), results[0].ty());
+        let mut branches = Vec::with_capacity(symbols.len());
+        for (symbol, result) in symbols.iter().copied().zip(results) {
+            let order = lookup_operator(symbol, Some(&of_keys), &of_keys)?;
+            branches.push((self.folded(order, keys.to_vec()), result));
         }
-        let key = Expr::Case { branches, otherwise: Box::new(Expr::null(ty.clone())), ty };
-        self.labelled(collated::text(key, function.result_type.clone()), derived).map(Some)
+        let chosen = Expr::Case { branches, otherwise: Box::new(Expr::null(ty.clone())), ty };
+        if gives_sign {
+            return Ok(Some(chosen));
+        }
+        self.labelled(collated::text(chosen, function.result_type.clone()), derived).map(Some)
     }
 
     /// A call that may match parts of texts.
@@ -220,6 +229,11 @@ impl Binder<'_> {
     /// How a function or an operator makes keys of its operands, if it compares them and a collation changes that.
     fn keying_of_call(&self, name: &str, operands: [&Expr; 2]) -> Result<Option<Keying>> {
         let Some(need) = need_of(name) else { return Ok(None) };
+        // No collation changes a comparison with NULL, and beside a row that literal has no row type to make a key of.
+        let is_null = |e: &&Expr| e.as_const().is_some_and(Datum::is_null);
+        if operands.iter().any(is_null) && operands.iter().any(|e| has_rows(&e.ty())) {
+            return Ok(None);
+        }
         let shapes = [self.shape(operands[0])?, self.shape(operands[1])?];
         // Without a key, an index can serve the comparison of a document with a number.
         if shapes.contains(&Shape::Fixed)
