@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use meridian_datum::{CastContext, DataType, Result, SqlError, SqlState, lookup_aggregate};
 
-use super::expr::{Clause, Cx, position};
+use super::expr::{Clause, Cx, negate, position};
 use super::func::CallSyntax;
 use super::json::makes_json;
 use super::types::needs_equality;
@@ -35,10 +35,14 @@ pub(super) struct Enclosing {
 impl Binder<'_> {
     pub(super) fn aggregate(&mut self, call: &CallSyntax<'_>, cx: &mut Cx<'_, '_>) -> Result<Expr> {
         let at = call.position;
+        let since = self.col_refs.len();
         let mut bound = self.aggregate_call(call, cx)?;
         let outcome = self.collate_aggregate(&mut bound).at(at)?;
         let ty = bound.function.result_type();
-        if let Some(level) = self.level_of(&bound, cx)? {
+        if let Some(level) = self.level_of(&bound, since, cx).at(at)? {
+            if self.nesting.in_aggregate {
+                self.check_stored_syntax("an aggregate of an outer query within another aggregate")?;
+            }
             let enclosing = &mut self.nesting.enclosing[level];
             if !enclosing.takes_aggregates {
                 return Err(misplaced(enclosing.clause).at(at));
@@ -61,14 +65,25 @@ impl Binder<'_> {
     }
 
     /// The enclosing query whose rows an aggregate is over: the nearest one that its arguments name columns of. `None` is
-    /// the query in which it stands.
-    fn level_of(&self, call: &AggregateCall, cx: &Cx<'_, '_>) -> Result<Option<usize>> {
+    /// the query in which it stands. `since` is where the call's references begin in the record.
+    fn level_of(&self, call: &AggregateCall, since: usize, cx: &Cx<'_, '_>) -> Result<Option<usize>> {
         let mut used = ColSet::new();
         call.args.iter().chain(&call.order_args).chain(&call.filter).for_each(|e| e.collect_cols(&mut used));
-        if used.is_empty() || used.intersects(&cx.scope.from.cols()) {
+        // Folding and inlining may have removed a column that the arguments name.
+        let own = cx.scope.from.cols();
+        let is_of_level = |col: &ColId| {
+            own.contains(*col) || self.nesting.enclosing.iter().any(|level| level.cols.contains(*col))
+        };
+        used.extend(self.col_refs.iter().skip(since).map(|reference| reference.col).filter(is_of_level));
+        if used.is_empty() || used.intersects(&own) {
             return Ok(None);
         }
         match self.nesting.enclosing.iter().rposition(|level| used.intersects(&level.cols)) {
+            Some(level)
+                if self.nesting.enclosing[level].aggregates.iter().any(|(id, _)| used.contains(*id)) =>
+            {
+                Err(misplaced(Clause::AggregateArgument))
+            }
             Some(level) => Ok(Some(level)),
             None if cx.scope.parent.is_some() => {
                 let message = "aggregate functions are not allowed in FROM clause of their own query level";
@@ -80,17 +95,13 @@ impl Binder<'_> {
 
     /// Binds name, arguments, DISTINCT, ORDER BY and FILTER of an aggregate call.
     pub(super) fn aggregate_call(&mut self, call: &CallSyntax<'_>, cx: &Cx<'_, '_>) -> Result<AggregateCall> {
-        let at = call.position;
-        if self.nesting.in_aggregate {
-            let message = "aggregate function calls cannot be nested";
-            return Err(SqlError::new(SqlState::GROUPING_ERROR, message).at(at));
-        }
-        self.nesting.in_aggregate = true;
+        // The arguments may hold an aggregate of an enclosing query, which is a constant here.
+        let was_in_aggregate = std::mem::replace(&mut self.nesting.in_aggregate, true);
         let result = match call.within_group {
             [] => self.aggregate_parts(call, cx),
             _ => self.ordered_set(call, cx),
         };
-        self.nesting.in_aggregate = false;
+        self.nesting.in_aggregate = was_in_aggregate;
         result
     }
 
@@ -219,12 +230,17 @@ impl Binder<'_> {
         since: usize,
     ) -> Result<Expr> {
         replace_keys(&mut e, keys);
-        let used = e.cols();
-        let bad = used.iter().find(|c| own.contains(*c) && !allowed.contains(*c));
-        match bad {
-            None => Ok(e),
-            Some(c) => Err(self.ungrouped(c, since)),
+        let is_ungrouped = |col: ColId| own.contains(col) && !allowed.contains(col);
+        if !e.cols().iter().any(is_ungrouped) {
+            return Ok(e);
         }
+        replace_negated_keys(&mut e, keys, &is_ungrouped);
+        let used = e.cols();
+        if let Some(col) = used.iter().find(|col| is_ungrouped(*col)) {
+            return Err(self.ungrouped(col, since));
+        }
+        self.check_stored_syntax("the negation of a grouped condition")?;
+        Ok(e)
     }
 
     fn ungrouped(&self, col: ColId, since: usize) -> SqlError {
@@ -263,6 +279,20 @@ fn replace_keys(e: &mut Expr, keys: &[(ColId, Expr)]) {
         return;
     }
     e.for_each_child_mut(&mut |c| replace_keys(c, keys));
+}
+
+/// Replaces the tests of ungrouped columns that negate a group key. The binder has merged their NOT into them.
+fn replace_negated_keys(e: &mut Expr, keys: &[(ColId, Expr)], is_ungrouped: &dyn Fn(ColId) -> bool) {
+    let is_test =
+        matches!(e, Expr::IsNull { .. } | Expr::IsBool { .. } | Expr::IsDistinct { .. } | Expr::InSet { .. });
+    if is_test && e.cols().iter().any(is_ungrouped) {
+        let opposite = negate(e.clone());
+        if let Some((id, _)) = keys.iter().find(|(_, key)| same_item(key, &opposite)) {
+            *e = negate(Expr::column(*id, DataType::Bool));
+            return;
+        }
+    }
+    e.for_each_child_mut(&mut |child| replace_negated_keys(child, keys, is_ungrouped));
 }
 
 fn same_call(a: &AggregateCall, b: &AggregateCall) -> bool {

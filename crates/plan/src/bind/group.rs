@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use meridian_catalog::TableRef;
-use meridian_datum::{DataType, Datum, Result, SqlError, SqlState, lookup_operator};
+use meridian_datum::{DataType, Datum, Result, SqlError, SqlState, lookup_aggregate, lookup_operator};
 use sqlparser::ast::{self, GroupByExpr};
 
 use super::expr::{Clause, Cx, position, strip_nested};
@@ -16,6 +16,7 @@ use super::types::needs_equality;
 use super::{At, Binder, name_of, pos};
 use crate::expr::Expr;
 use crate::logical::{ColId, ColSet, LogicalAggregate, Rel};
+use crate::physical::{AggregateCall, Aggregation};
 use crate::same::same_item;
 
 /// PostgreSQL's limit.
@@ -280,7 +281,7 @@ impl Binder<'_> {
         distinct_on: &mut Option<Vec<OutputKey>>,
         parts: &mut Parts,
     ) -> Result<Rel> {
-        let aggs = std::mem::take(&mut parts.aggregates.calls);
+        let mut aggs = std::mem::take(&mut parts.aggregates.calls);
         for k in &g.keys {
             let used = k.expr.cols();
             if aggs.iter().any(|(c, _)| used.contains(*c)) {
@@ -322,14 +323,13 @@ impl Binder<'_> {
         let mut tables = self.partitioned.clone();
         tables.retain(|(_, cols)| cols.iter().any(|col| g.own.contains(*col)));
         joined_tables(&rel, &mut tables);
+        let mut picked: Vec<(ColId, Expr)> = Vec::new();
         for (table, cols) in tables {
-            let more = dependent_keys(&table, &cols, (&keys[..], sets.as_deref().unwrap_or_default()), &used);
+            let mut more =
+                dependent_keys(&table, &cols, (&keys[..], sets.as_deref().unwrap_or_default()), &used);
             let above = items.iter().map(|i| &i.named.expr).chain(sort.iter().map(|s| s.key.expr()));
-            if above
-                .chain(&having)
-                .chain(&later)
-                .any(|e| more.iter().any(|(col, _)| is_ungrouped(*col, e, &keys)))
-            {
+            let above = above.chain(&having).chain(&later);
+            if above.clone().any(|e| more.iter().any(|(col, _)| is_ungrouped(*col, e, &keys))) {
                 self.effects.grouping_keys.push(table.id);
                 if let Some(findings) = &mut self.findings {
                     findings.keys.insert(table.id);
@@ -343,9 +343,24 @@ impl Binder<'_> {
             if sets.is_some() && !more.is_empty() {
                 self.check_stored_syntax("a column that depends on a key of all grouping sets")?;
             }
+            // Descendants may repeat the primary key with other values, which must not split a group.
+            if self.ctx.snapshot.has_heirs(table.id) && !self.resolver.has_older_nodes() {
+                // Subqueries and direct arguments read a column under its own id, which only a key keeps.
+                let mut kept = ColSet::new();
+                above.filter(|e| e.has_subquery()).for_each(|e| e.collect_cols(&mut kept));
+                direct().for_each(|e| e.collect_cols(&mut kept));
+                for (col, value) in more.iter().filter(|(col, _)| !kept.contains(*col)) {
+                    let id = self.draft.new_col();
+                    self.copy_collations(&[*col], &[id]);
+                    picked.push((id, value.clone()));
+                }
+                more.retain(|(col, _)| kept.contains(*col));
+            }
             sets.iter_mut().flatten().for_each(|set| set.extend(keys.len()..keys.len() + more.len()));
             keys.extend(more);
         }
+        let key_count = keys.len();
+        keys.extend(picked);
         let mut allowed = ColSet::from_cols(keys.iter().map(|(c, _)| *c));
         allowed.extend(aggs.iter().map(|(c, _)| *c));
         let take = |e: &mut Expr| std::mem::replace(e, Expr::null(DataType::Unknown));
@@ -370,6 +385,9 @@ impl Binder<'_> {
         };
         for e in direct() {
             self.grouped(e.clone(), &keys, &allowed, &g.own, g.since)?;
+        }
+        for (id, value) in keys.split_off(key_count) {
+            aggs.push((id, any_value(value)?));
         }
         let rel = self.collated_groups(LogicalAggregate { input: rel, keys, sets, aggs })?;
         Ok(match having {
@@ -405,6 +423,18 @@ fn is_ungrouped(col: ColId, e: &Expr, keys: &[(ColId, Expr)]) -> bool {
     let mut is_found = matches!(e, Expr::Column { .. }) || e.has_subquery();
     e.for_each_child(&mut |child| is_found |= is_ungrouped(col, child, keys));
     is_found
+}
+
+fn any_value(value: Expr) -> Result<AggregateCall> {
+    Ok(AggregateCall {
+        function: Aggregation::BuiltIn(lookup_aggregate("any_value", &[value.ty()])?.into()),
+        name: "any_value".into(),
+        args: vec![value],
+        distinct: false,
+        filter: None,
+        order_by: Vec::new(),
+        order_args: Vec::new(),
+    })
 }
 
 /// The stored tables of a FROM clause, with their columns.
