@@ -214,7 +214,17 @@ impl Binder<'_> {
             return side;
         }
         let col = self.draft.new_col();
+        // A sequence, or a system table without `oid`, has a constant `tableoid`. A missing row must have NULL.
+        let follow_witness = |column: &mut ScopeColumn| {
+            if column.hidden && &*column.name == "tableoid" && column.expr.as_const().is_some() {
+                let branches = vec![(Expr::column(col, DataType::Bool), column.expr.clone())];
+                let otherwise = Box::new(Expr::null(DataType::Oid));
+                column.expr = Expr::Case { branches, otherwise, ty: DataType::Oid };
+            }
+        };
+        side.scope.columns.iter_mut().for_each(|(column, _)| follow_witness(column));
         for table in side.scope.tables.iter_mut().filter(|table| witness_of(table).is_none()) {
+            table.columns.iter_mut().for_each(follow_witness);
             table.columns.push(witness_column(Expr::column(col, DataType::Bool)));
         }
         FromItem { rel: side.rel.extended(vec![(col, Expr::bool(true))]), ..side }
