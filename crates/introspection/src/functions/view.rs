@@ -60,8 +60,7 @@ pub(crate) fn materialized_def(
 }
 
 fn query_def(query: &Sql, columns: &[String], scope: Scope<'_>, is_pretty: bool) -> String {
-    let tables = TableAliases::of(query, &pieces(&query.text), scope.snapshot);
-    let text = shown_with(query, columns, &tables, scope, is_pretty);
+    let text = shown(query, columns, scope, is_pretty);
     format!(
         "{};",
         if scope.session.postgres_version().is_18() { super::unqualified::unqualified(&text) } else { text }
@@ -70,18 +69,17 @@ fn query_def(query: &Sql, columns: &[String], scope: Scope<'_>, is_pretty: bool)
 
 /// A stored text without marks. `own` are the quoted names of its view's columns, or of its routine's parameters.
 pub(crate) fn shown(sql: &Sql, own: &[String], scope: Scope<'_>, is_pretty: bool) -> String {
-    shown_with(sql, own, &TableAliases::default(), scope, is_pretty)
-}
-
-fn shown_with(sql: &Sql, own: &[String], tables: &TableAliases, scope: Scope<'_>, is_pretty: bool) -> String {
     let mut out = String::new();
     let (mut column, mut alias) = (0, 0);
     // Where this form has left out a parenthesis.
     let mut left_out = None;
     // Whether the last reference stood for an item of FROM, and not for its relation.
     let mut is_qualifier = false;
+    // Whether it was the target of an INSERT, whose alias needs AS.
+    let mut is_inserted = false;
     let pieces = pieces(&sql.text);
     let aliases = JoinAliases::of(sql, &pieces, scope.snapshot);
+    let tables = TableAliases::of(sql, &pieces, scope.snapshot);
     let object = |number: usize| sql.refs.get(number).copied();
     let own_name = |id, name: &str| aliases.name(id, name).to_owned();
     let list_of = |mark: &str| ColumnList::of(&mark.replace("\"\"", "\"")).unwrap_or_default();
@@ -111,6 +109,9 @@ fn shown_with(sql: &Sql, own: &[String], tables: &TableAliases, scope: Scope<'_>
                     Some(Piece::Reference(number)) if sql.refs[number].1 == Part::Whole && !is_qualifier => {
                         let id = sql.refs[number].0;
                         let named = tables.behind(id, text);
+                        if named.is_some() && is_inserted {
+                            out.push_str(" AS");
+                        }
                         aliases.behind(id, named.as_deref().unwrap_or(text), scope.snapshot).or(named)
                     }
                     _ => None,
@@ -118,6 +119,7 @@ fn shown_with(sql: &Sql, own: &[String], tables: &TableAliases, scope: Scope<'_>
                 out.push_str(with_aliases.as_deref().unwrap_or(text));
             }
             Piece::Reference(number) => {
+                is_inserted = out.ends_with("INSERT INTO ");
                 // FOR UPDATE OF names an item of FROM, too.
                 is_qualifier = out.ends_with(" OF ")
                     || matches!(pieces.get(at + 1), Some(Piece::Text(text)) if text.starts_with('.'));
@@ -133,6 +135,9 @@ fn shown_with(sql: &Sql, own: &[String], tables: &TableAliases, scope: Scope<'_>
                 out.push_str(&match (listed, table_alias) {
                     (Some((.., name)), _) => quote_ident(name),
                     (None, Some(name)) if is_qualifier => name.to_owned(),
+                    _ if part == Part::Whole && tables.needs_schema(id, is_qualifier) => {
+                        relation_name(id, scope, true)
+                    }
                     _ => reference(sql, *number, &aliases, scope, is_qualifier),
                 });
                 // No text follows that could bring the alias.
