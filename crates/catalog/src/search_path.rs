@@ -81,6 +81,31 @@ impl CatalogSnapshot {
             .or_else(|| if is_of_extension { of_all_versions("pg_catalog", name) } else { None })
     }
 
+    /// The schemas in which a user's type is looked for: the one that is named, or else those of the search path. The
+    /// temporary schema comes first, unless the path gives it another place.
+    pub fn type_schemas(
+        &self,
+        database: &str,
+        search_path: &[String],
+        user: &str,
+        schema: Option<&str>,
+    ) -> Vec<SchemaId> {
+        let Some(database) = self.database(database) else { return Vec::new() };
+        let named = |name: &str| match name {
+            "pg_temp" => self.schema_by_id(SchemaId::TEMPORARY).map(|schema| schema.id),
+            _ => self.schema(database.id, name).map(|schema| schema.id),
+        };
+        if let Some(name) = schema {
+            return named(name).into_iter().collect();
+        }
+        let path = search_path.iter().map(|s| if s == "$user" { user } else { s.as_str() });
+        let mut all: Vec<SchemaId> = path.filter_map(&named).collect();
+        if let Some(temporary) = named("pg_temp").filter(|id| !all.contains(id)) {
+            all.insert(0, temporary);
+        }
+        all
+    }
+
     /// Whether a schema exists, virtual ones included.
     pub fn has_schema(&self, database: &str, name: &str) -> bool {
         VIRTUAL_SCHEMAS.iter().any(|(n, _)| *n == name)

@@ -373,6 +373,9 @@ impl Names<'_> {
 
     /// The schema that is named, or else those of the search path.
     pub(super) fn schemas(&self, named: Option<&str>) -> Vec<SchemaId> {
+        if named == Some("pg_temp") {
+            return self.snapshot.schema_by_id(SchemaId::TEMPORARY).map(|s| s.id).into_iter().collect();
+        }
         let Some(database) = self.snapshot.database(self.database) else { return Vec::new() };
         let path = self.search_path.iter().map(|s| if s == "$user" { self.user } else { s.as_str() });
         let names: Vec<&str> = named.map_or_else(|| path.collect(), |name| vec![name]);
@@ -452,19 +455,7 @@ impl Names<'_> {
             [.., schema, name] => (Some(schema.as_str()), name.as_str()),
             [] => return Ok(None),
         };
-        let mut schemas = self.schemas(schema);
-        if let Some(temporary) = self.snapshot.schema_by_id(SchemaId::TEMPORARY) {
-            // The temporary schema comes first, unless the path gives it another place.
-            let is_it = |name: &str| name == "pg_temp" || name == temporary.name;
-            let earlier =
-                self.search_path.iter().position(|s| is_it(s)).map_or(0, |at| {
-                    Names { search_path: &self.search_path[..at], ..*self }.schemas(None).len()
-                });
-            match schema {
-                None => schemas.insert(earlier, temporary.id),
-                Some(named) => schemas.extend(is_it(named).then_some(temporary.id)),
-            }
-        }
+        let schemas = self.snapshot.type_schemas(self.database, self.search_path, self.user, schema);
         let own = schemas.into_iter().find_map(|s| {
             let plain = self.type_oids(s, name).map(|(oid, array)| if base == text { oid } else { array });
             plain.or_else(|| Some(self.type_oids(s, self.snapshot.array_element_name(s, name)?)?.1))

@@ -66,6 +66,15 @@ pub(super) fn is_visible_row_type(relation: &RelationRef<'_>, scope: Scope<'_>) 
 /// Whether an unqualified name finds the user's type.
 pub(super) fn is_visible_type(object: &Object, scope: Scope<'_>) -> bool {
     let (head, path) = (object.head(), search_schemas(scope));
+    let Scope { snapshot, session } = scope;
+    let has_name =
+        |id: &SchemaId| snapshot.schema_by_id(*id).is_some_and(|s| has_type(&s.name, &head.name, scope));
+    if has_name(&SchemaId::TEMPORARY) {
+        let open = super::open_path(snapshot, session);
+        let schemas = snapshot.type_schemas(session.database(), &open, &session.user(), None);
+        return schemas.into_iter().find(has_name) == Some(head.schema)
+            && !has_type("pg_catalog", &head.name, scope);
+    }
     let own = scope.snapshot.schema_by_id(head.schema);
     own.is_some_and(|own| path.contains(&own.name) && !is_type_hidden(&path, &own.name, &head.name, scope))
 }

@@ -96,11 +96,8 @@ impl<'a> Resolver<'a> {
             [] => return Ok(None),
         };
         schema.map_or(Ok(()), |schema| self.check_schema(schema))?;
-        let Some(database) = snapshot.database(self.ctx.database) else { return Ok(None) };
-        let path = self.ctx.search_path.iter().map(|s| if s == "$user" { self.ctx.user } else { s.as_str() });
-        let schemas: Vec<&str> = schema.map_or_else(|| path.collect(), |s| vec![s]);
-        let mut schemas = schemas.into_iter().filter_map(|s| snapshot.schema(database.id, s));
-        Ok(schemas.find_map(|s| snapshot.type_in(s.id, name)).cloned())
+        let schemas = snapshot.type_schemas(self.ctx.database, self.ctx.search_path, self.ctx.user, schema);
+        Ok(schemas.into_iter().find_map(|id| snapshot.type_in(id, name)).cloned())
     }
 
     /// Looks up a relation by name, or by its mark in stored SQL.
