@@ -333,6 +333,9 @@ fn serial_sequence(args: &[Datum], scope: Scope<'_>) -> Result<Datum> {
     let mut parts = split_name(text)?;
     let name = parts.pop().unwrap_or_default();
     let schema = parts.pop();
+    if let Some(schema) = &schema {
+        scope.authority().check_schema(scope.snapshot, scope.session.database(), schema)?;
+    }
     let missing = || SqlError::new(SqlState::UNDEFINED_TABLE, format!("relation \"{text}\" does not exist"));
     let relation = find_relation(scope, schema.as_deref(), &name).ok_or_else(missing)?;
     let column = args[1].as_str().unwrap_or_default();

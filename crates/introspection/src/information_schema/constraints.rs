@@ -4,7 +4,7 @@ use meridian_catalog::NotNullConstraint;
 use meridian_catalog::{Matching, Timing, VirtualTable};
 use meridian_datum::Datum;
 
-use super::{catalog, schema_of};
+use super::{catalog, may_change, schema_of, viewer};
 use crate::functions::{check_def, shown_text};
 use crate::pg_catalog::constraints::Kind;
 use crate::pg_catalog::maker::{Maker, int, text, yes_no};
@@ -15,6 +15,7 @@ use crate::pg_catalog::{Context, Rows, constraints};
 struct Shown<'a> {
     schema: &'a str,
     table: &'a str,
+    owner: &'a str,
     name: String,
     word: &'static str,
     check: Option<Check<'a>>,
@@ -58,6 +59,7 @@ fn shown(ctx: Context<'_>) -> Vec<Shown<'_>> {
             out.push(Shown {
                 schema: &schema.name,
                 table: &t.name,
+                owner: &t.owner,
                 name: c.name,
                 word,
                 check,
@@ -76,6 +78,7 @@ fn shown(ctx: Context<'_>) -> Vec<Shown<'_>> {
             out.push(Shown {
                 schema: &schema.name,
                 table: &t.name,
+                owner: &t.owner,
                 name,
                 word,
                 check,
@@ -114,7 +117,8 @@ pub(super) fn table_constraints(ctx: Context<'_>, table: &VirtualTable) -> Rows 
 
 pub(super) fn check_constraints(ctx: Context<'_>, table: &VirtualTable) -> Rows {
     let mut rows = Maker::new(table, "constraint_catalog constraint_schema constraint_name check_clause");
-    for s in shown(ctx) {
+    let who = viewer(ctx);
+    for s in shown(ctx).into_iter().filter(|s| who.is(s.owner)) {
         let clause = match s.check {
             Some(Check::Expression(condition)) => clause(ctx, condition),
             Some(Check::NotNull(column)) => format!("{column} IS NOT NULL"),
@@ -122,10 +126,12 @@ pub(super) fn check_constraints(ctx: Context<'_>, table: &VirtualTable) -> Rows 
         };
         rows.push([catalog(ctx), text(s.schema), text(s.name), text(clause)]);
     }
-    for (desc, name) in crate::pg_catalog::user_types::domain_not_nulls(ctx) {
+    for (desc, name) in
+        crate::pg_catalog::user_types::domain_not_nulls(ctx).filter(|(desc, _)| who.is(&desc.head.owner))
+    {
         rows.push([catalog(ctx), schema_of(ctx, &desc.head), text(name), text("VALUE IS NOT NULL")]);
     }
-    for (head, domain) in super::types::all_domains(ctx) {
+    for (head, domain) in super::types::all_domains(ctx).filter(|(head, _)| who.is(&head.owner)) {
         for check in &domain.checks {
             rows.push([
                 catalog(ctx),
@@ -250,7 +256,8 @@ pub(super) fn referential_constraints(ctx: Context<'_>, table: &VirtualTable) ->
         "constraint_catalog constraint_schema constraint_name unique_constraint_catalog unique_constraint_schema \
          unique_constraint_name match_option update_rule delete_rule",
     );
-    for (t, schema) in ctx.tables() {
+    let who = viewer(ctx);
+    for (t, schema) in ctx.tables().filter(|(t, _)| may_change(ctx, &who, t.id.into())) {
         for c in constraints::of(ctx.scope.snapshot, t) {
             let Kind::Foreign { parent, key } = c.kind else { continue };
             let unique = parent.key_for(&key, &key.referenced).filter(|i| i.constraint_oid.is_some());

@@ -11,7 +11,9 @@ mod triggers;
 mod types;
 mod usage;
 
-use meridian_catalog::{Authority, Head, ObjectId, Part, VIRTUAL_SCHEMAS, VirtualTable, virtual_tables};
+use meridian_catalog::{
+    Authority, Head, ObjectId, Part, Privileges, VIRTUAL_SCHEMAS, VirtualTable, virtual_tables,
+};
 use meridian_datum::Datum;
 pub(crate) use routines::specific_name;
 
@@ -133,10 +135,20 @@ fn viewer(ctx: Context<'_>) -> Authority {
 /// The standard shows a role only what it has to do with.
 fn concerns(ctx: Context<'_>, who: &Authority, id: ObjectId) -> bool {
     who.owns(ctx.scope.snapshot, id)
+        || !who.may(ctx.scope.snapshot, id, Part::Whole).without(Privileges::MAINTAIN).is_empty()
+}
+
+/// `true` if the role owns a relation, or may do more than read it or one of its columns.
+fn may_change(ctx: Context<'_>, who: &Authority, id: ObjectId) -> bool {
+    let snapshot = ctx.scope.snapshot;
+    let of_columns = [Privileges::INSERT, Privileges::UPDATE, Privileges::REFERENCES];
+    who.owns(snapshot, id)
         || !who
-            .may(ctx.scope.snapshot, id, Part::Whole)
-            .without(meridian_catalog::Privileges::MAINTAIN)
+            .may(snapshot, id, Part::Whole)
+            .without(Privileges::SELECT)
+            .without(Privileges::MAINTAIN)
             .is_empty()
+        || of_columns.into_iter().any(|privilege| who.may_with_a_column(snapshot, id, privilege))
 }
 
 /// A view that has some columns of another one, and those of its rows that have values in all of them.
@@ -185,7 +197,8 @@ fn schemata(ctx: Context<'_>, table: &VirtualTable) -> Rows {
     for (name, _) in VIRTUAL_SCHEMAS {
         rows.push([catalog(ctx), text(*name), text("root")]);
     }
-    for s in ctx.schemas() {
+    let who = viewer(ctx);
+    for s in ctx.schemas().filter(|s| concerns(ctx, &who, s.id.into())) {
         rows.push([catalog(ctx), text(&*s.name), text(&*s.owner)]);
     }
     rows.finish()

@@ -314,13 +314,15 @@ pub(crate) fn applicable_roles(ctx: Context<'_>, table: &VirtualTable) -> Rows {
     rows.finish()
 }
 
-/// Leaves out what a role may not know of: rows about tables with which it may do nothing. Only `information_schema`
-/// keeps anything to itself.
+/// Leaves out the rows about relations that a role may not know of. Most views ask for any privilege, some for more. Only
+/// `information_schema` keeps anything to itself.
 pub(crate) fn visible(ctx: Context<'_>, table: &VirtualTable, mut rows: Rows) -> Rows {
     let at = |name: &str| table.columns.iter().position(|c| c.name == name);
     let session = ctx.scope.session;
     let who = ctx.scope.authority();
-    let (Some(schema), Some(name)) = (at("table_schema"), at("table_name")) else { return rows };
+    let place = at("table_schema").zip(at("table_name"));
+    let of_sequence = || at("sequence_schema").zip(at("sequence_name"));
+    let Some((schema, name)) = place.or_else(of_sequence) else { return rows };
     if who.is_superuser() {
         return rows;
     }
@@ -333,7 +335,16 @@ pub(crate) fn visible(ctx: Context<'_>, table: &VirtualTable, mut rows: Rows) ->
             Some(meridian_catalog::Relation::Object(o)) => o.id(),
             _ => return true,
         };
-        let named = at("column_name").filter(|_| table.name == "columns").and_then(|at| row[at].as_str());
+        let is_by_column = match table.name {
+            "table_constraints" => return super::may_change(ctx, &who, id),
+            "column_udt_usage"
+            | "constraint_column_usage"
+            | "constraint_table_usage"
+            | "view_column_usage"
+            | "view_table_usage" => return who.owns(snapshot, id),
+            other => matches!(other, "columns" | "key_column_usage"),
+        };
+        let named = at("column_name").filter(|_| is_by_column).and_then(|at| row[at].as_str());
         let column = named.and_then(|name| match snapshot.object(id) {
             Some(object) => object.column(name),
             None => Some(snapshot.table(meridian_catalog::TableId(id.0))?.column_by_name(name)?.1.id),

@@ -1,9 +1,9 @@
 //! Triggers: the standard has one for each event, and none for TRUNCATE.
 
-use meridian_catalog::{Part, Privileges, TableRef, TriggerDesc, TriggerEvent, VirtualTable};
+use meridian_catalog::{TableRef, TriggerDesc, TriggerEvent, VirtualTable};
 use meridian_datum::Datum;
 
-use super::{catalog, viewer};
+use super::{catalog, may_change, viewer};
 use crate::functions::routine::trigger_function_text;
 use crate::functions::shown_text;
 use crate::pg_catalog::maker::{Maker, int, text};
@@ -21,8 +21,7 @@ fn with_triggers(ctx: Context<'_>) -> Vec<(TableRef, &str, Vec<TriggerDesc>)> {
     all.filter_map(|(t, schema)| {
         let mut triggers = snapshot.triggers(&t).into_owned();
         triggers.sort_by(|a, b| a.name.cmp(&b.name));
-        let writes = || who.may(snapshot, t.id.into(), Part::Whole).each().any(|p| p != Privileges::SELECT);
-        (!triggers.is_empty() && (who.is(&t.owner) || writes())).then_some((
+        (!triggers.is_empty() && may_change(ctx, &who, t.id.into())).then_some((
             t,
             schema.name.as_str(),
             triggers,

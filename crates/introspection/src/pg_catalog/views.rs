@@ -175,6 +175,7 @@ pub(crate) fn schema_views(ctx: Context<'_>, table: &VirtualTable) -> Rows {
     );
     let no = || yes_no(false);
     let catalog = || text(ctx.scope.session.database());
+    let who = ctx.scope.authority();
     for (v, schema) in views(ctx) {
         let by_trigger = |event| {
             yes_no(v.head.notes.triggers.iter().any(|t| t.time == TriggerTime::Instead && t.is_about(event)))
@@ -188,7 +189,7 @@ pub(crate) fn schema_views(ctx: Context<'_>, table: &VirtualTable) -> Rows {
             catalog(),
             text(&*schema.name),
             text(&*v.head.name),
-            text(view_def(v, ctx.scope, false)),
+            if who.is(&v.head.owner) { text(view_def(v, ctx.scope, false)) } else { Datum::Null },
             text(check_option),
             yes_no(is_updatable(ctx.scope.snapshot, v)),
             yes_no(is_updatable(ctx.scope.snapshot, v)),
