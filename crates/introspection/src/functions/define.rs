@@ -35,7 +35,7 @@ pub(super) fn evaluate(
             let column = args.get(1).and_then(Datum::as_int).unwrap_or(0);
             let pretty = asked(2);
             if column != 0 {
-                return Ok(index_column(table, index, column, pretty).into());
+                return Ok(Datum::from(index_column(table, index, column, pretty).unwrap_or_default()));
             }
             let qualify = pretty.is_none() || !is_visible(&RelationRef::Table(table), scope);
             let schema = qualify.then(|| scope.snapshot.schema_name(table));

@@ -607,7 +607,15 @@ fn parse_type(text: &str) -> Result<Option<DataType>> {
     // The fields of an interval are a modifier too.
     let is_field = |word| matches!(word, "year" | "month" | "day" | "hour" | "minute" | "second" | "to");
     let has_fields = name.strip_prefix("interval ").is_some_and(|fields| fields.split(' ').all(is_field));
-    let found = match DataType::from_name(if has_fields { "interval" } else { name }) {
+    let name = match name {
+        _ if has_fields => "interval",
+        "nchar" | "national char" | "national character" => "bpchar",
+        "char varying" | "nchar varying" | "national char varying" | "national character varying" => {
+            "varchar"
+        }
+        other => other,
+    };
+    let found = match DataType::from_name(name) {
         Some(t) => Some(t),
         None => match split_name(base)?.as_slice() {
             [name] => DataType::from_name(name),

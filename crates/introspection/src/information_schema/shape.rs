@@ -54,6 +54,8 @@ pub(super) fn shape(ty: &DataType) -> Shape {
     };
     let name = if matches!(ty, DataType::Array(_)) {
         text("ARRAY")
+    } else if ty.polymorphic().is_some() {
+        text(&*ty.pg_name())
     } else if ty.user_type().is_some() || extension_of_type(ty).is_some() {
         text("USER-DEFINED")
     } else {
