@@ -99,7 +99,7 @@ impl CatalogSnapshot {
             return named(name).into_iter().collect();
         }
         let path = search_path.iter().map(|s| if s == "$user" { user } else { s.as_str() });
-        let mut all: Vec<SchemaId> = path.filter_map(&named).collect();
+        let mut all: Vec<SchemaId> = path.filter_map(named).collect();
         if let Some(temporary) = named("pg_temp").filter(|id| !all.contains(id)) {
             all.insert(0, temporary);
         }

@@ -8,8 +8,6 @@ use meridian_catalog::{CatalogSnapshot, ObjectId, Part, Piece, Sql, objects, quo
 
 /// Stands for a name that is not a part of the stored text.
 const NAME: char = '\u{1}';
-/// The place of a blank that is put before the text, outside of all its subqueries.
-const START: usize = 0;
 
 /// The relations of a stored text that their names alone would not find.
 #[derive(Default)]
@@ -24,7 +22,7 @@ pub(super) struct TableAliases {
 
 impl TableAliases {
     pub(super) fn of(sql: &Sql, pieces: &[Piece<'_>], snapshot: &CatalogSnapshot) -> Self {
-        let mut text = String::from(" ");
+        let mut text = String::new();
         // The relations that stand in FROM without an alias, each with its place in `text`.
         let mut items: Vec<(usize, ObjectId, &str)> = Vec::new();
         // The relations that qualify columns, and those that stand in FROM with or without an alias.
@@ -53,19 +51,22 @@ impl TableAliases {
             }
         }
         let (mut aliases, queries) = (TableAliases::default(), Queries::of(&text));
-        let is_used_as = |name: &str, place: usize, is_it: fn(&str, &str) -> bool| {
+        // Without a place, all queries count.
+        let is_used_as = |name: &str, place: Option<usize>, is_it: fn(&str, &str) -> bool| {
             let quoted = quote_ident(name);
             text.match_indices(quoted.as_str()).any(|(other, _)| {
-                queries.is_within(other, place) && is_it(&text[..other], &text[other + quoted.len()..])
+                place.map_or(queries.at[other].is_some(), |place| queries.is_within(other, place))
+                    && is_it(&text[..other], &text[other + quoted.len()..])
             })
         };
         let subject = qualifiers.into_iter().find(|(id, _)| items.iter().all(|(_, other, _)| other != id));
         aliases.hidden_subject =
-            subject.filter(|&(_, name)| is_used_as(name, START, names_item)).map(|(id, _)| id);
-        let like_query = sources.into_iter().filter(|&(_, name)| is_used_as(name, START, names_query));
+            subject.filter(|&(_, name)| is_used_as(name, None, names_item)).map(|(id, _)| id);
+        let like_query = sources.into_iter().filter(|&(_, name)| is_used_as(name, None, names_query));
         aliases.like_query = like_query.map(|(id, _)| id).collect();
         for (number, (at, id, name)) in items.iter().enumerate() {
-            let is_fixed = is_used_as(name, *at, names_item) || subject.is_some_and(|(_, own)| own == *name);
+            let is_fixed =
+                is_used_as(name, Some(*at), names_item) || subject.is_some_and(|(_, own)| own == *name);
             // Of two tables of one name, the first keeps it.
             let is_taken = items[..number].iter().any(|(other, other_id, other_name)| {
                 other_name == name
@@ -162,7 +163,7 @@ impl Queries {
                 }
             } else if c == ')' {
                 current = open.pop().unwrap_or(0);
-            } else if begins(&text[at..], &["UNION", "INTERSECT", "EXCEPT"]) {
+            } else if begins(&text[at..], &["UNION", "INTERSECT", "EXCEPT", ";"]) {
                 queries.outer.push(queries.outer[current]);
                 current = queries.outer.len() - 1;
             }

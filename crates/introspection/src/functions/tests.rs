@@ -80,7 +80,7 @@ fn answers() {
         ),
         ("pg_get_indexdef", vec![n(ORDERS_PLACED_IDX), Datum::Int(1), yes()], "placed"),
         ("pg_get_indexdef", vec![n(ORDERS_PLACED_IDX), Datum::Int(2), yes()], "note"),
-        ("pg_get_indexdef", vec![n(ORDERS_PLACED_IDX), Datum::Int(3), yes()], "NULL"),
+        ("pg_get_indexdef", vec![n(ORDERS_PLACED_IDX), Datum::Int(3), yes()], ""),
         ("pg_get_indexdef", vec![n(CUSTOMERS.0)], "NULL"),
         ("pg_get_constraintdef", vec![n(16_403)], "PRIMARY KEY (id)"),
         ("pg_get_constraintdef", vec![n(16_405), yes()], "UNIQUE (email)"),
