@@ -176,13 +176,13 @@ impl DdlServices {
                 continue;
             }
             self.check_wait(waited)?;
+            self.session.note_waits_for(&pids);
             let Some(first) = pids.first() else {
                 // Transactions that overlap leave no gap, unless a closure outlasts them.
                 lasts *= 2;
                 (closed_until, pause) = (Some(Instant::now() + lasts), PAUSE_MIN);
                 continue;
             };
-            self.session.note_waits_for(&pids);
             if closed_until.take_if(|until| *until <= Instant::now()).is_some() {
                 continue;
             }

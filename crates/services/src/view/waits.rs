@@ -14,6 +14,8 @@ use crate::reliances::registry::{Courtesy, LOOK_EVERY};
 /// A waiting writer searches for a deadlock after this time, and then at intervals that double up to the longest.
 const FIRST_SEARCH: Duration = Duration::from_millis(50);
 const SEARCH_EVERY: Duration = Duration::from_secs(2);
+/// A waiting change renews its list of sessions within so many round trips, its own search included.
+const STALE_WAIT_TRIPS: u32 = 5;
 
 impl View {
     /// Waits until `try_list` names no session that goes first. A session that waits for this one lets it in, and
@@ -30,6 +32,7 @@ impl View {
     ) -> Result<(), SqlError> {
         let (begun, mut courtesy) = (Instant::now(), Courtesy::Closures);
         let mut next_search = if has_run { FIRST_SEARCH } else { SEARCH_EVERY };
+        let mut suspect = None;
         let patience = self.settings.lock().effective().lock_timeout;
         let listed = cancel.guard(async {
             loop {
@@ -42,9 +45,15 @@ impl View {
                 }
                 if waited >= next_search {
                     next_search = waited + waited.min(SEARCH_EVERY);
-                    if behind().await?.contains(&first) {
+                    if !behind().await?.contains(&first) {
+                        suspect = None;
+                    } else if suspect.replace(first) == Some(first) {
                         courtesy = Courtesy::None;
                         continue;
+                    } else {
+                        // A change may still show its wait for this session's last transaction. A deadlock stays.
+                        let farthest = self.shared.kv.geography().farthest_round_trip();
+                        next_search = begun.elapsed() + STALE_WAIT_TRIPS * farthest;
                     }
                 }
                 let _unsignalled = tokio::time::timeout(LOOK_EVERY, changed).await;

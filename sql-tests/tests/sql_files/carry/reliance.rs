@@ -467,6 +467,33 @@ async fn no_work_fails_beside_changes_between_regions() {
     work_beside(ClusterKind::World, "reliance-world", &[ADD, DROP]).await;
 }
 
+/// Each transaction has locked a row when it meets the closure, so it searches for a deadlock at once.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_wait_for_a_sessions_last_transaction_is_no_deadlock() {
+    let mut cases = Cases::start_as(ClusterKind::World, "reliance-stale").await;
+    cases.begin("", "COMMIT").await;
+    let is_over = Cell::new(false);
+    let repeat = async |id: u32| {
+        let client = connect(&cases.cluster.url(2)).await.unwrap();
+        run(&client, &format!("SET transparent_retries = off; SET search_path = s{}", cases.count)).await;
+        let work = format!(
+            "BEGIN ISOLATION LEVEL READ COMMITTED; DECLARE k CURSOR FOR SELECT id FROM t WHERE id + 0 = {id} FOR UPDATE;
+            FETCH k; UPDATE t SET a = a + 1 WHERE CURRENT OF k; COMMIT"
+        );
+        while !is_over.get() {
+            run(&client, &work).await;
+        }
+    };
+    let migrate = async {
+        for number in 0..4 {
+            run(&cases.tool, &format!("ALTER TABLE t ADD more{number} int")).await;
+        }
+        is_over.set(true);
+    };
+    tokio::join!(futures::future::join_all((1..=5).map(repeat)), migrate);
+    cases.end();
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_rewrite_waits_for_a_table_lock_in_another_region() {
     let mut cases = Cases::start_as(ClusterKind::World, "reliance-far-lock").await;
