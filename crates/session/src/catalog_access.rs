@@ -108,6 +108,8 @@ impl Guarded {
 pub(crate) struct PastCatalog {
     /// `Some` while the current statement reads the past.
     pub(crate) current: Option<Past>,
+    /// That read names its time by AS OF SYSTEM TIME. It sees no temporary objects, since they have no history.
+    is_named: bool,
     /// The last such read, whose catalogs the next one may reuse.
     last: Option<Past>,
     /// The last statement with `AS OF SYSTEM TIME` in subqueries, with the moments of its current execution.
@@ -342,6 +344,7 @@ impl Session {
             },
         };
         let catalog = Box::pin(self.client.catalog_at(moment)).await?;
+        self.past.is_named = requested.is_some() || (of_block.is_some() && !self.txn.modes.is_imported);
         self.past.enter(moment, catalog, self.client.shared.catalog.latest());
         Ok(())
     }
@@ -352,8 +355,9 @@ impl Session {
         if let Some(past) = &self.past.current {
             // Under an exact staleness, a query that turns out to write or lock reads the rows of the present.
             let writes = self.txn.open().is_some_and(|t| t.attempt.kv.is_some() && !t.attempt.kv_read_only);
-            return if writes { past.guarded.catalog.as_ref().unwrap_or(&past.catalog) } else { &past.seen }
-                .clone();
+            let catalog =
+                if writes { past.guarded.catalog.as_ref().unwrap_or(&past.catalog) } else { &past.seen };
+            return if self.past.is_named { catalog.clone() } else { self.with_temporary(catalog.clone()) };
         }
         self.with_temporary(match &self.txn.attempt {
             Attempt { changed_catalog: Some(draft), .. } => draft.lock().catalog().clone(),

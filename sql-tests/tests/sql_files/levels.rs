@@ -87,3 +87,21 @@ async fn an_exported_snapshot_shows_the_same_rows_at_another_node() {
         }
     }
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn temporary_tables_are_seen_on_an_old_snapshot() {
+    let cluster = Cluster::start(ClusterKind::Demo, "old-temporary").await;
+    let (leader, worker) = (connect(&cluster.url(0)).await.unwrap(), connect(&cluster.url(0)).await.unwrap());
+    worker.batch_execute("CREATE TABLE t (n int)").await.unwrap();
+    leader.batch_execute("BEGIN ISOLATION LEVEL REPEATABLE READ").await.unwrap();
+    let name: String = leader.query_one("SELECT pg_export_snapshot()", &[]).await.unwrap().get(0);
+    let import = format!("BEGIN ISOLATION LEVEL REPEATABLE READ; SET TRANSACTION SNAPSHOT '{name}'");
+    worker.batch_execute("CREATE TEMPORARY TABLE t (n int)").await.unwrap();
+    worker.batch_execute("INSERT INTO t VALUES (1)").await.unwrap();
+    for (begin, end) in [(&*import, "COMMIT"), ("SET read_staleness = 'exact 1ms'", "RESET read_staleness")] {
+        worker.batch_execute(begin).await.unwrap();
+        let rows: i64 = worker.query_one("SELECT count(*) FROM t", &[]).await.unwrap().get(0);
+        assert_eq!(rows, 1, "{begin}");
+        worker.batch_execute(end).await.unwrap();
+    }
+}
