@@ -165,7 +165,7 @@ impl View {
         };
         let flag = value.and_then(crate::settings::parse_bool);
         if name.eq_ignore_ascii_case(READ_ONLY) && flag == Some(true) {
-            modes.read_only = true;
+            (modes.read_only, modes.may_begin_writing) = (true, false);
             return Ok(Some("on".to_owned()));
         }
         let wanted = flag.map(|on| if on { "on" } else { "off" }).or(value);

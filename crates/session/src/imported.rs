@@ -21,6 +21,10 @@ pub(crate) async fn before_statement(
     txn: &mut Txn,
     parsed: &ParsedStatement,
 ) -> Result<()> {
+    client.adopt_read_only(txn);
+    if !txn.modes.may_begin_writing && txn.modes.pinned.is_none() {
+        return Ok(());
+    }
     let Some(t) = txn.open().filter(|t| !t.is_failed() && !parsed.ends_transaction()) else {
         return Ok(());
     };

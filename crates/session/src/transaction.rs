@@ -280,8 +280,12 @@ impl Client {
 
     /// Applies a `transaction_read_only` from `set_config`, which can change only the published modes.
     pub(crate) fn adopt_read_only(&mut self, txn: &mut Txn) {
-        if let Some(t) = txn.open_mut() {
-            t.modes.read_only |= self.info.lock().modes.as_ref().is_some_and(|modes| modes.read_only);
+        let info = self.info.lock();
+        if let (Some(t), Some(published)) =
+            (txn.open_mut(), info.modes.as_ref().filter(|modes| modes.read_only))
+        {
+            t.modes.read_only = true;
+            t.modes.may_begin_writing &= published.may_begin_writing;
         }
     }
 

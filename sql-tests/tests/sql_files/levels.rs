@@ -105,3 +105,24 @@ async fn temporary_tables_are_seen_on_an_old_snapshot() {
         worker.batch_execute(end).await.unwrap();
     }
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_access_mode_changes_under_an_imported_snapshot() {
+    let cluster = Cluster::start(ClusterKind::Demo, "imported-modes").await;
+    let (leader, worker) = (connect(&cluster.url(0)).await.unwrap(), connect(&cluster.url(0)).await.unwrap());
+    worker.batch_execute("CREATE TABLE t (n int)").await.unwrap();
+    leader.batch_execute("BEGIN ISOLATION LEVEL REPEATABLE READ").await.unwrap();
+    let name: String = leader.query_one("SELECT pg_export_snapshot()", &[]).await.unwrap().get(0);
+    let import = format!("BEGIN ISOLATION LEVEL REPEATABLE READ; SET TRANSACTION SNAPSHOT '{name}'");
+    for (change, may_write) in [
+        ("SELECT set_config('transaction_read_only', 'on', true)", false),
+        ("SAVEPOINT s; SET TRANSACTION READ ONLY; ROLLBACK TO s", true),
+    ] {
+        worker.batch_execute(&import).await.unwrap();
+        worker.batch_execute(change).await.unwrap();
+        let refusal = worker.batch_execute("INSERT INTO t VALUES (1)").await.err();
+        let state = refusal.as_ref().map(|error| error.code().unwrap().code());
+        assert_eq!(state, (!may_write).then_some("25006"), "{change}");
+        worker.batch_execute("ROLLBACK").await.unwrap();
+    }
+}

@@ -336,6 +336,7 @@ impl Session {
                 self.txn.pass(Transition::Fail);
             }
         }
+        self.client.adopt_read_only(&mut self.txn);
         self.lease().await.map(|()| !self.txn.is_barred())
     }
 

@@ -134,6 +134,7 @@ impl Client {
                 txn.modes = modes.clone();
             } else {
                 txn.modes.read_only = modes.read_only;
+                txn.modes.may_begin_writing = modes.may_begin_writing && txn.modes.pinned.is_none();
                 portals.retain(|portal| portal.is_held_over() || portal.serial <= *created);
                 portals.fail_undone(writers);
             }

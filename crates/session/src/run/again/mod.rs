@@ -85,6 +85,7 @@ impl Session {
         let meets_newer_row = match std::mem::replace(stage, Stage::Over) {
             Stage::New if self.client.can_hide_loss(&self.txn, &again, request, part, sink) => {
                 if part != Part::Lone && self.txn.has_work_to_lose() {
+                    self.client.adopt_read_only(&mut self.txn);
                     *stage = Stage::Lost(Box::new(State::of(self)));
                     let conflict = sql_error(KvError::Retry { reason: RetryReason::LocksLost });
                     return Err(conflict.with_detail("The variant \"again\" has caused this conflict."));
