@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use meridian_catalog::TableId;
+use meridian_catalog::{SchemaId, TableId};
 use meridian_datum::Datum;
 use meridian_exec::CursorPlace;
 use meridian_plan::StatementPlan;
@@ -167,8 +167,12 @@ impl Portal {
         // A read-only transaction has no id, and its snapshot never changes. Temporary tables are not in it.
         let txn = &running.statement.txn;
         let is_snapshot = txn.id().is_none() && txn.read_timestamp().is_some();
-        running.is_reading()
-            && (!is_snapshot || running.statement.planned.uses.iter().any(|id| id.is_temporary()))
+        let (planned, catalog) = (&running.statement.planned, &running.statement.catalog);
+        let may_read_temporary = || {
+            planned.uses.iter().any(|id| id.is_temporary())
+                || (planned.runs_routines && catalog.schema_by_id(SchemaId::TEMPORARY).is_some())
+        };
+        running.is_reading() && (!is_snapshot || may_read_temporary())
     }
 
     /// Applies the end of the transaction. Returns `true` if the portal stays open.

@@ -163,10 +163,16 @@ impl Running {
     async fn compute(&mut self) -> Result<Option<Batch>, SqlError> {
         let Some(execution) = &mut self.execution else { return self.error.clone().map_or(Ok(None), Err) };
         let statement = &self.statement;
-        let before = statement.planned.writes_by_calls.then(|| statement.txn.written_bytes());
+        let written = || {
+            (
+                statement.txn.written_bytes(),
+                statement.deferred.footprint(|footprint| footprint.temporary_writes),
+            )
+        };
+        let before = statement.planned.writes_by_calls.then(written);
         let rows = execution.next().await;
         execution.leave_place();
-        if before.is_some_and(|bytes| bytes != statement.txn.written_bytes()) {
+        if before.is_some_and(|before| before != written()) {
             self.writing_batches = self.writing_batches.saturating_add(1);
         }
         match &rows {
