@@ -60,6 +60,11 @@ impl PlanInputs {
         ])
     }
 
+    /// Those of the parts that decide what a literal means.
+    pub fn of_literals(self) -> PlanInputs {
+        PlanInputs(self.0 & (Self::TIME_ZONE.0 | Self::DATE_STYLE.0 | Self::FORMATS.0))
+    }
+
     /// `true` if no part is in both sets.
     #[inline]
     pub fn is_disjoint(self, other: PlanInputs) -> bool {

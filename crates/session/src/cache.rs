@@ -167,6 +167,11 @@ impl CachedPlan {
         self.profile.as_ref().is_some_and(|then| self.read.are_equal_in(then, now))
     }
 
+    /// `true` if planning the text under `now` would give its literals the same values.
+    pub(crate) fn keeps_literals_under(&self, now: &Arc<RunProfile>) -> bool {
+        self.profile.as_ref().is_none_or(|then| self.read.of_literals().are_equal_in(then, now))
+    }
+
     /// Merges the following CREATE INDEX statements into this one, with the privileges and objects that they need.
     pub(crate) fn with_indexes(self, plans: &[CachedPlan], following: &[Arc<ParsedStatement>]) -> Self {
         let mut planned = PlannedStatement::clone(&self.planned);

@@ -90,7 +90,9 @@ impl Session {
             return Ok(generic);
         };
         let choice = self.client.settings.effective().plan_choice;
-        if choice == Choice::Generic || self.txn.is_failed() {
+        // A custom plan reads the text again, but a prepared statement keeps its literals as they were first read.
+        let keeps_literals = generic.keeps_literals_under(&self.client.settings.effective().profile);
+        if choice == Choice::Generic || self.txn.is_failed() || !keeps_literals {
             return Ok(generic);
         }
         if choice == Choice::Custom {
