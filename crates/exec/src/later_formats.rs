@@ -56,7 +56,7 @@ impl Statement {
     }
 
     /// Makes the rest of the statement evaluate under the session's present settings.
-    pub(crate) fn follow_settings(&self) {
+    pub fn follow_settings(&self) {
         let (profile, later) = (self.session.profile(), &self.later_formats);
         let (mut number, mut eval, mut next) = (0, &self.eval, &later.first);
         while !profile.governs(eval) {

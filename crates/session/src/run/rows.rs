@@ -98,6 +98,10 @@ impl Session {
     ) -> Result<u64, SqlError> {
         // A portal that has all of its rows may be older than the transaction.
         let reads = !matches!(&feed, Feed::Portal { running, .. } if !running.is_reading());
+        if matches!(feed, Feed::Portal { .. }) {
+            // The client reads the rows under the formats that it has set since.
+            statement.follow_settings();
+        }
         let mut passed = 0;
         while passed < limit {
             let client: Option<&mut dyn ResultSink> =
