@@ -81,7 +81,20 @@ impl Options {
                 }
                 "synchronous_commit" => {
                     let level = text()?.to_ascii_lowercase();
-                    if !["local", "remote_write", "remote_apply", "on", "off"].contains(&level.as_str()) {
+                    let names = [
+                        "local",
+                        "remote_write",
+                        "remote_apply",
+                        "on",
+                        "off",
+                        "true",
+                        "false",
+                        "yes",
+                        "no",
+                        "1",
+                        "0",
+                    ];
+                    if !names.contains(&level.as_str()) {
                         let message =
                             format!("invalid value for parameter \"synchronous_commit\": \"{level}\"");
                         return Err(SqlError::invalid_parameter(message)
