@@ -19,7 +19,7 @@ pub struct Modes {
     pub(crate) deferrable: bool,
     pub as_of: Option<AsOf>,
     /// `as_of` comes from SET TRANSACTION SNAPSHOT.
-    is_imported: bool,
+    pub is_imported: bool,
     /// `as_of` is an imported snapshot, and only that makes the transaction read-only.
     pub may_begin_writing: bool,
     /// The imported snapshot, once the transaction has begun to [write](crate::imported).

@@ -46,6 +46,10 @@ pub(crate) async fn before_statement(
         if reads != Reads::Snapshot {
             return refused("Only a REPEATABLE READ transaction can.");
         }
+        // The store's transaction is about to be replaced, which would undo those writes.
+        if t.attempt.deferred.footprint(|footprint| footprint.temporary_writes > 0) {
+            return refused("A function has already written a temporary table.");
+        }
         // Policies and views would look the reader up in old rows, which a read of the past prevents.
         let who = Authority::of(&present, &client.role(), &client.database, client.identity.is_unlisted);
         if meridian_catalog::check_may_replicate(&who).is_err() {
