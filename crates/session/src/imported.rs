@@ -47,7 +47,7 @@ pub(crate) async fn before_statement(
             return refused("Only a REPEATABLE READ transaction can.");
         }
         // The store's transaction is about to be replaced, which would undo those writes.
-        if t.attempt.deferred.footprint(|footprint| footprint.temporary_writes > 0) {
+        if t.attempt.deferred.footprint(|footprint| footprint.writes > 0) {
             return refused("A function has already written a temporary table.");
         }
         // Policies and views would look the reader up in old rows, which a read of the past prevents.

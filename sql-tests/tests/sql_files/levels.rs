@@ -128,27 +128,31 @@ async fn the_access_mode_changes_under_an_imported_snapshot() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_cursor_gives_no_row_whose_temporary_writes_are_undone() {
-    let cluster = Cluster::start(ClusterKind::Demo, "undone-temporary").await;
+async fn a_cursor_gives_no_row_whose_writes_are_undone() {
+    let cluster = Cluster::start(ClusterKind::Demo, "undone-writes").await;
     let client = connect(&cluster.url(0)).await.unwrap();
-    for sql in [
-        "CREATE TEMPORARY TABLE pad (n int)",
-        "CREATE TABLE three AS SELECT generate_series(1, 3) AS n",
-        "CREATE FUNCTION jot() RETURNS int LANGUAGE plpgsql AS 'BEGIN INSERT INTO pad VALUES (1); RETURN 1; END'",
-        "BEGIN",
-        "DECLARE c CURSOR FOR SELECT jot() FROM three",
-        "SAVEPOINT s",
-        "FETCH 1 FROM c",
-        "ROLLBACK TO s",
-    ] {
-        client.batch_execute(sql).await.unwrap();
-    }
-    // The cursor fails if it has computed rows ahead.
-    match client.batch_execute("FETCH ALL FROM c").await {
-        Ok(()) => {
-            let rows: i64 = client.query_one("SELECT count(*) FROM pad", &[]).await.unwrap().get(0);
-            assert_eq!(rows, 2);
+    for kind in ["TEMPORARY", ""] {
+        for sql in [
+            "BEGIN",
+            format!("CREATE {kind} TABLE pad (n int)").as_str(),
+            "INSERT INTO pad VALUES (1)",
+            "CREATE TABLE three AS SELECT generate_series(1, 3) AS n",
+            "CREATE FUNCTION jot() RETURNS int LANGUAGE plpgsql AS 'BEGIN UPDATE pad SET n = n + 1; RETURN 1; END'",
+            "DECLARE c CURSOR FOR SELECT jot() FROM three",
+            "SAVEPOINT s",
+            "FETCH 1 FROM c",
+            "ROLLBACK TO s",
+        ] {
+            client.batch_execute(sql).await.unwrap();
         }
-        Err(error) => assert_eq!(error.code().unwrap().code(), "55000"),
+        // The cursor fails if it has computed rows ahead.
+        match client.batch_execute("FETCH ALL FROM c").await {
+            Ok(()) => {
+                let n: i32 = client.query_one("SELECT n FROM pad", &[]).await.unwrap().get(0);
+                assert_eq!(n, 3, "{kind}");
+            }
+            Err(error) => assert_eq!(error.code().unwrap().code(), "55000"),
+        }
+        client.batch_execute("ROLLBACK").await.unwrap();
     }
 }

@@ -39,8 +39,8 @@ pub struct Footprint {
     pub has_later_snapshots: bool,
     /// Rows were written since the session last reset this.
     pub has_new_writes: bool,
-    /// Grows with each write of a temporary table, which the store's count of written bytes leaves out.
-    pub temporary_writes: u64,
+    /// Grows with each write of rows. The store's count of bytes leaves out temporary tables and overwritten rows.
+    pub writes: u64,
     /// The sequences from which writers of a guarded table draw, each with a key of that table.
     pub guarded_sequences: Vec<(ObjectId, Key)>,
 }
@@ -58,7 +58,7 @@ impl Footprint {
     pub(crate) fn note_written(&mut self, table: TableId) {
         self.note_used(&[table.into()]);
         self.has_new_writes |= !table.is_temporary();
-        self.temporary_writes += u64::from(table.is_temporary());
+        self.writes += 1;
         if !self.has_written(table) && !table.is_temporary() {
             self.written.push(table);
         }

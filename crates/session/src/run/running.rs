@@ -163,12 +163,8 @@ impl Running {
     async fn compute(&mut self) -> Result<Option<Batch>, SqlError> {
         let Some(execution) = &mut self.execution else { return self.error.clone().map_or(Ok(None), Err) };
         let statement = &self.statement;
-        let written = || {
-            (
-                statement.txn.written_bytes(),
-                statement.deferred.footprint(|footprint| footprint.temporary_writes),
-            )
-        };
+        let written =
+            || (statement.txn.written_bytes(), statement.deferred.footprint(|footprint| footprint.writes));
         let before = statement.planned.writes_by_calls.then(written);
         let rows = execution.next().await;
         execution.leave_place();
