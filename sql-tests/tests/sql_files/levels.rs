@@ -156,3 +156,19 @@ async fn a_cursor_gives_no_row_whose_writes_are_undone() {
         client.batch_execute("ROLLBACK").await.unwrap();
     }
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn partitioned_dml_does_not_read_prepared_literals_again() {
+    let cluster = Cluster::start(ClusterKind::Demo, "prepared-literals").await;
+    let client = connect(&cluster.url(0)).await.unwrap();
+    for sql in [
+        "CREATE TABLE days (k int PRIMARY KEY, day date)",
+        "SET autocommit_dml_mode = 'partitioned_non_atomic'",
+        "PREPARE change AS UPDATE days SET day = '1/2/2020'",
+        "SET DateStyle = 'ISO, DMY'",
+    ] {
+        client.batch_execute(sql).await.unwrap();
+    }
+    let refusal = client.batch_execute("EXECUTE change").await.unwrap_err();
+    assert_eq!(refusal.code().unwrap().code(), "0A000");
+}

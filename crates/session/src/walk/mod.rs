@@ -101,6 +101,10 @@ pub(crate) async fn submit(session: &mut Session, plan: &CachedPlan, params: &[D
             .with_hint("Upgrade all nodes, then run SET CLUSTER SETTING version = 4."));
     }
     let (parsed, _) = plan.source.as_ref().ok_or_else(|| refused("this statement"))?;
+    // The job plans the text again, under the present settings.
+    if !plan.keeps_literals_under(&session.client.settings.effective().profile) {
+        return Err(refused("a statement that was prepared under another DateStyle or TimeZone"));
+    }
     let types = &plan.planned.param_types;
     let planned = session.plan(&Arc::new(parsed.in_batches()?), types)?.planned;
     session.client.authorize(&mut session.txn, &planned, &role, &catalog)?;
