@@ -9,7 +9,7 @@ use std::sync::Arc;
 use meridian_catalog::{
     ColumnId, CompositeDesc, Object, ObjectId, Part, TableId, TableRef, TypeDesc, TypeKind, quote_ident,
 };
-use meridian_datum::{DataType, Field, Result, SqlError, SqlState};
+use meridian_datum::{DataType, Field, Result, SqlError, SqlState, UserKind, UserType};
 use meridian_types::Gate;
 
 use super::DdlBinder;
@@ -28,6 +28,19 @@ fn without_field(comments: &BTreeMap<Part, String>, dropped: u32) -> BTreeMap<Pa
     };
     let kept = comments.iter().filter(|(part, _)| **part != Part::Column(ColumnId(dropped)));
     kept.map(|(part, text)| (moved(*part), text.clone())).collect()
+}
+
+/// A composite type without some fields. A rewrite checks the new rows against it.
+fn narrowed(ty: &DataType, is_dropped: &dyn Fn(&Field) -> bool) -> DataType {
+    let DataType::User(user) = ty else { return ty.clone() };
+    let kept = ty.fields().iter().filter(|field| !is_dropped(field)).cloned().collect();
+    DataType::User(Arc::new(UserType {
+        oid: user.oid,
+        array_oid: user.array_oid,
+        name: user.name.clone(),
+        sql_name: user.sql_name.clone(),
+        kind: UserKind::Composite(kept),
+    }))
 }
 
 impl DdlBinder<'_> {
@@ -179,8 +192,8 @@ impl DdlBinder<'_> {
                 let using = self.with_binder(|b| {
                     b.load(&text, None, |b, e| b.bind_stored(e, &d, Clause::IndexExpression))
                 })?;
-                // The value stays a record, because the column's type still has all its fields.
-                let (ty, text) = (desc.ty.clone(), Some(text));
+                // The value stays a record, because the catalog's type still has all its fields.
+                let (ty, text) = (narrowed(&desc.ty, is_dropped), Some(text));
                 actions.push(AlterAction::SetType { column, ty, using, text, is_relabel: false });
             }
             rewrites.push(Ddl::AlterTable { table: table.clone(), actions });
