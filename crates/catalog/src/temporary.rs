@@ -4,15 +4,20 @@
 //! plans on. Their ids lie in a range of their own, the same for all sessions, which says wherever an id is seen that its
 //! rows are not in the store.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashSet};
 use std::sync::Arc;
+
+use meridian_datum::{DataType, SqlError, SqlState};
 
 use crate::ids::{DatabaseId, ObjectId, SchemaId, TableId};
 use crate::job::{Job, JobWork};
-use crate::object::Object;
+use crate::object::{Object, Space};
 use crate::snapshot::CatalogSnapshot;
 use crate::store::{CatalogChange, CatalogError, Descriptor, ObjectKind};
-use crate::{Notes, Part, SchemaDesc};
+use crate::{Notes, Part, SchemaDesc, TableDesc};
+
+/// The storage parameter that marks a table whose rows no longer fit a column's type. Its value names the column.
+const OUTDATED_COLUMN: &str = "meridian_outdated_column";
 
 /// The first id of temporary objects. The counter of all others does not get here.
 pub const FIRST_TEMPORARY_OID: u32 = 0x7000_0000;
@@ -150,19 +155,25 @@ impl Temporary {
     }
 
     fn check_names(&self) -> Result<(), CatalogError> {
-        let mut names = std::collections::BTreeSet::new();
+        let mut names = HashSet::new();
         for descriptor in self.descriptors.values() {
-            let own: Vec<&String> = match descriptor {
+            let in_both =
+                |name: &String| vec![(Space::Relations, name.clone()), (Space::Types, name.clone())];
+            let own = match descriptor {
                 Descriptor::Table(t) => {
                     let indexes = t.all_indexes().filter(|i| crate::objects::is_listed(t, i));
-                    std::iter::once(&t.name).chain(indexes.map(|i| &i.name)).collect()
+                    let indexes = indexes.map(|i| (Space::Relations, i.name.clone()));
+                    in_both(&t.name).into_iter().chain(indexes).collect()
                 }
-                Descriptor::Object(Object::Routine(_)) => Vec::new(),
-                Descriptor::Object(o) => vec![&o.head().name],
-                Descriptor::Database(_) | Descriptor::Schema(_) => Vec::new(),
+                Descriptor::Object(Object::View(view)) => in_both(&view.head.name),
+                Descriptor::Object(Object::Type(ty)) if ty.relation().is_some() => in_both(&ty.head.name),
+                Descriptor::Object(Object::Routine(_)) | Descriptor::Database(_) | Descriptor::Schema(_) => {
+                    Vec::new()
+                }
+                Descriptor::Object(o) => vec![(o.space(), o.unique_name().into_owned())],
             };
-            if let Some(name) = own.into_iter().find(|name| !names.insert(*name)) {
-                return Err(CatalogError::Duplicate { kind: ObjectKind::Relation, name: name.clone() });
+            if let Some((_, name)) = own.into_iter().find(|key| !names.insert(key.clone())) {
+                return Err(CatalogError::Duplicate { kind: ObjectKind::Relation, name });
             }
         }
         Ok(())
@@ -215,7 +226,7 @@ impl Temporary {
             Some(Descriptor::Table(table)) => {
                 let is_generated = table.columns.iter().any(|c| c.generated && part == Part::Default(c.id));
                 if !is_generated && !matches!(part, Part::Column(_)) {
-                    **table = crate::TableDesc::next(table);
+                    **table = TableDesc::next(table);
                     table.remove(part);
                     table.prune_notes();
                 }
@@ -234,7 +245,55 @@ impl Temporary {
         let gone = old.map(|id| (id.0, None, None));
         let own = self.descriptors.iter().map(|(id, descriptor)| (*id, Some(descriptor.clone()), None));
         let next = gone.chain([schema]).chain(own).collect();
-        Arc::new(catalog.changed(catalog.version(), catalog.read_at(), next))
+        let with = catalog.changed(catalog.version(), catalog.read_at(), next);
+        let marked: Vec<_> = self
+            .descriptors
+            .iter()
+            .filter_map(|(id, descriptor)| Some((*id, Some(marked_as_outdated(descriptor, &with)?), None)))
+            .collect();
+        Arc::new(if marked.is_empty() { with } else { with.changed(with.version(), with.read_at(), marked) })
+    }
+}
+
+/// The table with [`OUTDATED_COLUMN`], if another session has dropped or retyped a field of its values. That session
+/// cannot see the table, so it neither rewrites the rows nor refuses the change. `written` has the earlier types.
+fn marked_as_outdated(written: &Descriptor, catalog: &CatalogSnapshot) -> Option<Descriptor> {
+    let Descriptor::Table(written) = written else { return None };
+    let table = catalog.table(written.id)?;
+    let (column, _) =
+        written.columns.iter().zip(&table.columns).find(|(old, new)| !keeps_fields(&old.ty, &new.ty))?;
+    let mut marked = TableDesc::clone(table);
+    marked.storage_parameters.push((OUTDATED_COLUMN.to_owned(), column.name.clone()));
+    Some(Descriptor::Table(Box::new(marked)))
+}
+
+/// `true` if the fields within a type, at any depth, have their earlier places and types. They may have new names.
+fn keeps_fields(old: &DataType, new: &DataType) -> bool {
+    let (old, new) = (old.base(), new.base());
+    if let (DataType::Array(old), DataType::Array(new)) = (&old, &new) {
+        return keeps_fields(old, new);
+    }
+    let (old, new) = (old.fields(), new.fields());
+    old.len() <= new.len()
+        && old.iter().zip(new).enumerate().all(|(at, (was, is))| {
+            let has_moved = new[..at].iter().any(|other| other.name == was.name);
+            !has_moved && was.ty.oid() == is.ty.oid() && keeps_fields(&was.ty, &is.ty)
+        })
+}
+
+impl TableDesc {
+    /// Refuses a temporary table whose rows would be misread.
+    ///
+    /// # Errors
+    /// 55000 once another session has changed the fields of a column's type.
+    pub fn check_fields(&self) -> Result<(), SqlError> {
+        let Some((_, column)) = self.storage_parameters.iter().find(|(name, _)| name == OUTDATED_COLUMN)
+        else {
+            return Ok(());
+        };
+        let message = format!("another session has changed the type of column \"{}.{column}\"", self.name);
+        Err(SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message)
+            .with_hint("Drop the temporary table, and create it again."))
     }
 }
 
@@ -283,6 +342,28 @@ mod tests {
     use crate::DEFAULT_DATABASE;
     use crate::fixture::{log, snapshot};
     use crate::snapshot::Relation;
+
+    #[test]
+    fn stored_fields_may_be_renamed_and_followed_but_not_moved() {
+        use meridian_datum::{Field, UserKind, UserType};
+        let row = |fields: &[(&str, DataType)]| {
+            let fields = fields.iter().map(|(name, ty)| Field::new(*name, ty.clone())).collect();
+            let (name, sql_name, kind) = ("c".to_owned(), "c".to_owned(), UserKind::Composite(fields));
+            DataType::array(DataType::User(Arc::new(UserType {
+                oid: 20_000,
+                array_oid: 20_001,
+                name,
+                sql_name,
+                kind,
+            })))
+        };
+        let int = |name: &'static str| (name, DataType::Int4);
+        let written = row(&[int("a"), int("b")]);
+        assert!(keeps_fields(&written, &row(&[int("old"), int("b"), int("a")])));
+        assert!(!keeps_fields(&written, &row(&[int("b")])));
+        assert!(!keeps_fields(&written, &row(&[int("b"), int("z")])));
+        assert!(!keeps_fields(&written, &row(&[int("a"), ("b", DataType::Text)])));
+    }
 
     #[test]
     fn they_hide_what_has_their_names() {

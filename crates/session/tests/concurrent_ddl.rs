@@ -90,3 +90,20 @@ async fn a_waiting_statement_gives_nothing_to_a_role_that_has_gone() {
         assert!(out.contains("ERROR 42704"), "{waiting} after {meanwhile}: {out}");
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_temporary_table_is_not_misread_after_another_session_drops_a_field() {
+    let world = World::new().await;
+    let (mut a, mut b) = (world.session().await, world.session().await);
+    run(&mut a, "CREATE TYPE c AS (x int, y int)").await;
+    run(&mut b, "CREATE TEMP TABLE own (v c)").await;
+    run(&mut b, "INSERT INTO own VALUES ('(1,2)')").await;
+    run(&mut a, "ALTER TYPE c ADD ATTRIBUTE z int").await;
+    run(&mut b, "SELECT * FROM own").await;
+    run(&mut a, "ALTER TYPE c DROP ATTRIBUTE x").await;
+    for sql in ["SELECT (v).y FROM own", "UPDATE own SET v.y = 3"] {
+        let out = run_block(&mut b, sql).await;
+        assert!(out.contains("ERROR 55000"), "{sql}: {out}");
+    }
+    run(&mut b, "DROP TABLE own").await;
+}

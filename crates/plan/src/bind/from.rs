@@ -149,6 +149,7 @@ impl Binder<'_> {
         let alias = alias.or(mark.as_ref());
         match relation {
             Relation::Table(t) => {
+                t.check_fields()?;
                 if !self.only_defines && t.materialized.as_ref().is_some_and(|m| !m.is_populated) {
                     let message = format!("materialized view \"{}\" has not been populated", t.name);
                     return Err(SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message)

@@ -228,7 +228,7 @@ impl<'a> Resolver<'a> {
     /// Looks up the target of a write or schema change, which must be a stored table.
     pub(super) fn stored_table(&self, name: &[String], position: u32) -> Result<TableRef> {
         match self.relation(name, position)? {
-            Relation::Table(t) => Ok(t),
+            Relation::Table(t) => t.check_fields().map(|()| t),
             Relation::Virtual(v) => Err(SqlError::new(
                 SqlState::INSUFFICIENT_PRIVILEGE,
                 format!("permission denied: \"{}\" is a system catalog", v.name),
