@@ -170,12 +170,17 @@ pub(crate) fn grant(catalog: &CatalogSnapshot, granted: &[Granted]) -> Result<Ve
 }
 
 /// Changes a stored list. A statement of version 15 that does not concern MAINTAIN leaves it unstated.
-fn change(list: &mut AccessList, g: &Granted, owner: RoleId) -> std::result::Result<(), HasDependents> {
+fn change(
+    list: &mut AccessList,
+    g: &Granted,
+    owner: RoleId,
+    catalog: &CatalogSnapshot,
+) -> std::result::Result<(), HasDependents> {
     if !g.version.is_18() && !g.change.privileges.has(Privileges::MAINTAIN) {
-        return list.change(&g.change, owner);
+        return list.change(&g.change, owner, catalog.roles());
     }
     let mut stated = list.shown(owner, PostgresVersion::V18);
-    stated.change(&g.change, owner)?;
+    stated.change(&g.change, owner, catalog.roles())?;
     *list = stated.stored(owner);
     Ok(())
 }
@@ -192,7 +197,7 @@ fn apply(catalog: &CatalogSnapshot, notes: &mut Notes, g: &Granted) -> Result<()
             let default = || catalog.access_list(g.object, part).unwrap_or_default();
             let mut list = notes.grants.get(&part).cloned().unwrap_or_else(default);
             list.refuse_circle(&g.change, owner)?;
-            change(&mut list, g, owner).map_err(dependents)?;
+            change(&mut list, g, owner, catalog).map_err(dependents)?;
             // A column without grants is like one that never had any.
             match part {
                 Part::Column(_) if list.0.is_empty() => drop(notes.grants.remove(&part)),
@@ -203,7 +208,7 @@ fn apply(catalog: &CatalogSnapshot, notes: &mut Notes, g: &Granted) -> Result<()
             let is_database = catalog.securable(g.object) == Some(Securable::Database);
             let default = initial_defaults(role, kind, is_database);
             let mut list = notes.defaults.remove(&(role, kind)).unwrap_or_else(|| default.clone());
-            change(&mut list, g, role).map_err(dependents)?;
+            change(&mut list, g, role, catalog).map_err(dependents)?;
             if list != default {
                 notes.defaults.insert((role, kind), list);
             }

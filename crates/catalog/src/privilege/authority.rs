@@ -135,10 +135,17 @@ impl Authority {
         self.is_superuser() || self.roles.contains(&role)
     }
 
-    /// Whether it may make others members of a role.
+    /// Whether it may make others members of a role. The ADMIN option of a role that it may become counts, too.
     pub fn may_admit(&self, snapshot: &CatalogSnapshot, to: RoleId) -> bool {
-        let roles = self.roles.iter().filter_map(|id| snapshot.roles().get(*id));
-        self.is_superuser() || roles.flat_map(|role| &role.memberships).any(|m| m.of == to && m.admin)
+        let is_admin = |id: RoleId| {
+            snapshot
+                .roles()
+                .get(id)
+                .is_some_and(|role| role.memberships.iter().any(|m| m.of == to && m.admin))
+        };
+        let mut reached = snapshot.roles().closure(self.role, false).into_iter();
+        self.is_superuser()
+            || reached.any(|id| is_admin(id) && (self.is_member(id) || self.may_become(snapshot, id)))
     }
 
     /// Whether it may become a role by SET ROLE.
@@ -147,7 +154,7 @@ impl Authority {
         self.is_superuser() || owns_database || snapshot.roles().may_become(self.role, role)
     }
 
-    /// Refuses a role to which it may not give objects. That takes SET ROLE, and in PostgreSQL 15 the role's rights.
+    /// Refuses a role to which it may not give objects. That takes SET ROLE.
     ///
     /// # Errors
     /// 42501.
@@ -158,12 +165,13 @@ impl Authority {
         version: meridian_datum::PostgresVersion,
     ) -> meridian_datum::Result<()> {
         let role = snapshot.roles().id_of(owner);
-        let message = if !version.is_18() && !self.is_member(role) {
-            format!("must be member of role \"{owner}\"")
-        } else if !self.may_become(snapshot, role) {
+        if self.may_become(snapshot, role) {
+            return Ok(());
+        }
+        let message = if version.is_18() || self.is_member(role) {
             format!("must be able to SET ROLE \"{owner}\"")
         } else {
-            return Ok(());
+            format!("must be member of role \"{owner}\"")
         };
         Err(meridian_datum::SqlError::new(meridian_datum::SqlState::INSUFFICIENT_PRIVILEGE, message))
     }

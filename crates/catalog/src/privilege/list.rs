@@ -75,7 +75,12 @@ impl AccessList {
     ///
     /// # Errors
     /// A REVOKE without CASCADE would leave what was passed on without its source.
-    pub fn change(&mut self, change: &GrantChange, owner: RoleId) -> Result<(), HasDependents> {
+    pub fn change(
+        &mut self,
+        change: &GrantChange,
+        owner: RoleId,
+        roles: &Roles,
+    ) -> Result<(), HasDependents> {
         let GrantChange { to, by, privileges, revoke, options, cascade } = *change;
         let at = self.0.iter().position(|e| e.to == to && e.by == by);
         if !revoke {
@@ -101,7 +106,7 @@ impl AccessList {
         if entry.privileges.is_empty() {
             self.0.remove(at);
         }
-        self.follow(to, lost, owner, cascade)
+        self.follow(to, lost, owner, roles, cascade)
     }
 
     /// Refuses a grant option for a role from which the grantor has its own. Such options would found each other, and no
@@ -133,11 +138,12 @@ impl AccessList {
         }
     }
 
-    /// Revokes the chosen entries with CASCADE.
+    /// Revokes the chosen entries with CASCADE. Options that come through memberships do not stop it.
     fn revoke_entries(&mut self, is_chosen: impl Fn(&Grant) -> bool, owner: RoleId) {
+        let roles = Roles::default();
         while let Some(at) = self.0.iter().position(&is_chosen) {
             let entry = self.0.remove(at);
-            self.follow(entry.to, entry.options, owner, true).expect("CASCADE leaves no dependents");
+            self.follow(entry.to, entry.options, owner, &roles, true).expect("CASCADE leaves no dependents");
         }
     }
 
@@ -147,13 +153,21 @@ impl AccessList {
         by: RoleId,
         lost: Privileges,
         owner: RoleId,
+        roles: &Roles,
         cascade: bool,
     ) -> Result<(), HasDependents> {
         if by == owner || lost.is_empty() {
             return Ok(());
         }
         // The same option may have come from somebody else.
-        let lost = lost.without(self.options_of(&BTreeSet::from([by])));
+        let mut lost = lost.without(self.options_of(&BTreeSet::from([by])));
+        let inherited = roles.closure(by, true);
+        if inherited.len() > 1 {
+            // It may also inherit the option, unless that role has the option from it.
+            let mut rest = self.clone();
+            rest.revoke_entries(|e| e.by == by, owner);
+            lost = lost.without(rest.options_of(&inherited));
+        }
         while let Some(entry) =
             self.0.iter().copied().find(|e| e.by == by && !e.privileges.common(lost).is_empty())
         {
@@ -163,7 +177,7 @@ impl AccessList {
             let privileges = entry.privileges.common(lost);
             let change =
                 GrantChange { to: entry.to, by, privileges, revoke: true, options: false, cascade: true };
-            self.change(&change, owner)?;
+            self.change(&change, owner, roles)?;
         }
         Ok(())
     }

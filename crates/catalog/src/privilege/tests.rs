@@ -18,10 +18,10 @@ fn grant(to: RoleId, by: RoleId, privileges: Privileges, options: bool) -> Grant
 fn lists_read_like_postgres() {
     let mut list = Securable::Table.default_list(OWNER);
     let both = Privileges::SELECT.and(Privileges::UPDATE);
-    list.change(&grant(ANN, OWNER, both, false), OWNER).unwrap();
-    list.change(&grant(ANN, OWNER, Privileges::SELECT, true), OWNER).unwrap();
-    list.change(&grant(RoleId::PUBLIC, OWNER, Privileges::INSERT, false), OWNER).unwrap();
-    list.change(&grant(BOB, ANN, Privileges::SELECT, false), OWNER).unwrap();
+    list.change(&grant(ANN, OWNER, both, false), OWNER, &roles()).unwrap();
+    list.change(&grant(ANN, OWNER, Privileges::SELECT, true), OWNER, &roles()).unwrap();
+    list.change(&grant(RoleId::PUBLIC, OWNER, Privileges::INSERT, false), OWNER, &roles()).unwrap();
+    list.change(&grant(BOB, ANN, Privileges::SELECT, false), OWNER, &roles()).unwrap();
     let texts = ["root=arwdDxt/root", "ann=r*w/root", "=a/root", "\"bob by name\"=r/ann"];
     assert_eq!(list.texts(&roles()), texts);
     let exploded = explode("ann=r*w/root", &roles());
@@ -32,18 +32,18 @@ fn lists_read_like_postgres() {
 #[test]
 fn what_was_passed_on_goes_with_its_source() {
     let mut list = Securable::Table.default_list(OWNER);
-    list.change(&grant(ANN, OWNER, Privileges::SELECT, true), OWNER).unwrap();
-    list.change(&grant(BOB, ANN, Privileges::SELECT, false), OWNER).unwrap();
+    list.change(&grant(ANN, OWNER, Privileges::SELECT, true), OWNER, &roles()).unwrap();
+    list.change(&grant(BOB, ANN, Privileges::SELECT, false), OWNER, &roles()).unwrap();
     let revoke = GrantChange { revoke: true, ..grant(ANN, OWNER, Privileges::SELECT, false) };
-    assert_eq!(list.clone().change(&revoke, OWNER), Err(HasDependents));
-    list.change(&GrantChange { cascade: true, ..revoke }, OWNER).unwrap();
+    assert_eq!(list.clone().change(&revoke, OWNER, &roles()), Err(HasDependents));
+    list.change(&GrantChange { cascade: true, ..revoke }, OWNER, &roles()).unwrap();
     assert_eq!(list, Securable::Table.default_list(OWNER));
 }
 
 #[test]
 fn a_new_owner_takes_the_old_ones_place() {
     let mut list = Securable::Schema.default_list(OWNER);
-    list.change(&grant(ANN, OWNER, Privileges::USAGE, false), OWNER).unwrap();
+    list.change(&grant(ANN, OWNER, Privileges::USAGE, false), OWNER, &roles()).unwrap();
     let list = list.of_new_owner(OWNER, ANN);
     assert_eq!(list.texts(&roles()), ["ann=UC/ann"]);
 }

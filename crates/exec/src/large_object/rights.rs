@@ -62,7 +62,7 @@ fn grant(stmt: &Statement, oid: u32, head: &mut Head, change: GrantChange) -> Re
     }
     let change = GrantChange { by, privileges, ..change };
     list.refuse_circle(&change, head.owner)?;
-    list.change(&change, head.owner).map_err(|_| {
+    list.change(&change, head.owner, stmt.catalog.roles()).map_err(|_| {
         SqlError::new(SqlState::DEPENDENT_OBJECTS_STILL_EXIST, "dependent privileges exist")
             .with_hint("Use CASCADE to revoke them too.")
     })?;
