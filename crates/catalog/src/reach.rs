@@ -16,6 +16,21 @@ use crate::object::{CastDesc, Object};
 use crate::references::of_text;
 use crate::snapshot::CatalogSnapshot;
 
+/// The statement and the built-in functions that read tables which are chosen at run time.
+const RUNS_QUERIES: [&str; 11] = [
+    "execute",
+    "query_to_xml",
+    "query_to_xml_and_xmlschema",
+    "table_to_xml",
+    "table_to_xml_and_xmlschema",
+    "schema_to_xml",
+    "schema_to_xml_and_xmlschema",
+    "database_to_xml",
+    "database_to_xml_and_xmlschema",
+    "ts_stat",
+    "ts_rewrite",
+];
+
 /// The tables that a routine names, itself or through views and other routines.
 #[derive(Default)]
 pub struct Reach {
@@ -60,7 +75,10 @@ impl Reach {
 fn names_in(body: &str) -> BTreeSet<String> {
     // A dollar sign may also begin or end a quoted text.
     let spaced = body.replace('$', " ");
-    let names = words_in(body).chain(words_in(&spaced)).chain(body.split('"').map(str::to_owned));
+    // A quote within a quoted name stands twice.
+    let doubled = body.replace("\"\"", "\u{1}");
+    let quoted = body.split('"').chain(doubled.split('"')).map(|name| name.replace('\u{1}', "\""));
+    let names = words_in(body).chain(words_in(&spaced)).chain(quoted);
     names.map(|name| crate::truncated(&name).to_owned()).collect()
 }
 
@@ -173,9 +191,11 @@ impl CatalogSnapshot {
     fn note_names(&self, text: &str, reach: &mut Reach, open: &mut Vec<ObjectId>) {
         let operators = self.operators().filter(|operator| text.contains(operator.head.name.as_str()));
         open.extend(operators.filter_map(|operator| operator.function.routine()));
+        // Names with Unicode escapes are not decoded here, so they may be any.
+        reach.is_dynamic |= text.contains("U&\"") || text.contains("u&\"");
         for name in names_in(text) {
             reach.changes_transaction |= name == "exception" || name == "create";
-            reach.is_dynamic |= name == "execute";
+            reach.is_dynamic |= RUNS_QUERIES.contains(&name.as_str());
             reach.shares_session_state |=
                 matches!(name.as_str(), "currval" | "lastval" | "setval" | "set_config");
             let entry = of_name(&name);
