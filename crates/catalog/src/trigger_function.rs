@@ -144,10 +144,20 @@ fn tsvector_body(trigger: &TriggerDesc) -> String {
         _ => column(config),
     };
     let texts: Vec<String> = texts.iter().map(column).collect();
-    // No tag has a semicolon, so a `<` in one column hides no words of the next.
+    let vector = |text: &str| format!("pg_catalog.to_tsvector({config}, {text})");
+    let joined = format!("pg_catalog.concat_ws(' ; ', {})", texts.join(", "));
+    let apart: Vec<String> = texts.iter().map(|text| vector(&format!("pg_catalog.concat({text})"))).collect();
+    let (result, apart) = (column(result), apart.join(" OPERATOR(pg_catalog.||) "));
+    // One text keeps the positions of stop words at a column's end. But a comment, a script or a quoted attribute that
+    // is left open would hide the words of the next column.
     format!(
-        "BEGIN {} := pg_catalog.to_tsvector({config}, pg_catalog.concat_ws(' ; ', {})); RETURN NEW; END",
-        column(result),
-        texts.join(", ")
+        "BEGIN
+            {result} := {};
+            IF pg_catalog.strpos({joined}, '<') > 0 THEN
+                IF pg_catalog.strip({result}) <> pg_catalog.strip({apart}) THEN {result} := {apart}; END IF;
+            END IF;
+            RETURN NEW;
+        END",
+        vector(&joined)
     )
 }
