@@ -4,7 +4,7 @@
 
 use std::sync::{Arc, OnceLock, Weak};
 
-use meridian_catalog::CatalogSnapshot;
+use meridian_catalog::{CatalogSnapshot, RoutineVolatility};
 use meridian_datum::{CastContext, DataType, Datum, Input, Result, SqlError, SqlState};
 use meridian_plan::needs::Needs;
 use meridian_plan::routine::syntax::{Found, Kept, Sql, Target, TypeName};
@@ -88,6 +88,8 @@ pub(super) struct Value {
     pub(super) calls: Calls,
     /// It has nothing but integers, booleans and their operators.
     pub(super) is_integral: bool,
+    /// It calls a STABLE routine, which reads the snapshot of the expression.
+    pub(super) needs_snapshot: bool,
 }
 
 /// The kind of an expression's calls, besides functions that only compute.
@@ -111,6 +113,9 @@ impl Value {
             domain: None,
             row: None,
             is_integral: super::integers::is_integral(&expr),
+            needs_snapshot: expr.any(&mut |e| {
+                matches!(e, Expr::Routine { routine, .. } if routine.desc.volatility == RoutineVolatility::Stable)
+            }),
             expr,
             calls,
         }

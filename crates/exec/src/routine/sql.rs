@@ -13,7 +13,7 @@ use super::plans::{Calls, Form, Planned, Query, Usage, Value, in_statement};
 use super::postponed::Postponed;
 use super::steps::Run;
 use super::variables::{Fields, Place};
-use super::{Outcome, Wanted};
+use super::{Outcome, Wanted, only_reads};
 use crate::current_of::CursorScan;
 use crate::eval::Row;
 
@@ -291,7 +291,18 @@ impl<'h, 'b> Run<'h, 'b> {
         }
         self.read_ahead().await?;
         self.is_stale |= value.calls == Calls::Volatile;
-        self.host.compute(&value.expr, Row::Variables(&self.frame)).await
+        // At READ COMMITTED an expression of a volatile routine has its own snapshot, like each of its statements.
+        let is_volatile = self.routine.is_none_or(|routine| !only_reads(&routine.desc));
+        let callers = (value.needs_snapshot && is_volatile).then(|| {
+            let stmt = self.host.statement();
+            stmt.deferred.footprint(|footprint| footprint.has_later_snapshots = true);
+            (stmt.txn.clone(), stmt.txn.swap_snapshot(None))
+        });
+        let computed = self.host.compute(&value.expr, Row::Variables(&self.frame)).await;
+        if let Some((txn, snapshot)) = callers {
+            txn.swap_snapshot(snapshot);
+        }
+        computed
     }
 
     /// The value of an expression that takes a query.
