@@ -136,6 +136,8 @@ impl Session {
             return Ok(());
         };
         let (text, query) = cursor.query().clone();
+        // OPEN has checked the privileges, perhaps those of a SECURITY DEFINER function's owner.
+        let query = Arc::new(PlannedStatement { needs: Default::default(), ..(*query).clone() });
         let types = query.columns.iter().flat_map(|columns| columns.iter()).map(|c| &c.ty);
         let mut all = Batch::with_capacity(types, 0);
         for row in cursor.rows() {
