@@ -122,12 +122,21 @@ pub struct OutputColumn {
     pub collation: Option<u32>,
     /// The modifier of a type such as `timestamp(0)`, which `ty` lacks.
     pub time_modifier: Option<i32>,
+    /// The domain or the rounded time type that its values are known to have, which `ty` lacks.
+    pub declared: Option<DataType>,
 }
 
 impl OutputColumn {
     /// A column that comes from no table.
     pub fn new(name: impl Into<String>, ty: DataType) -> Self {
-        OutputColumn { name: name.into(), ty, origin: (0, 0), collation: None, time_modifier: None }
+        OutputColumn {
+            name: name.into(),
+            ty,
+            origin: (0, 0),
+            collation: None,
+            time_modifier: None,
+            declared: None,
+        }
     }
 }
 

@@ -375,6 +375,7 @@ fn query_statement(
                     OutputColumn {
                         collation: binder.result_collation(&c),
                         time_modifier: binder.time_modifier(&c),
+                        declared: binder.declared_result(&c),
                         name: c.name,
                         ty: c.ty,
                         origin: (relation, u32::try_from(id).map_or(id, number)),

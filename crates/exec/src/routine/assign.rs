@@ -34,7 +34,8 @@ impl Run<'_, '_> {
         self.check_width(targets.len(), &row)?;
         for (at, target) in targets.iter().enumerate() {
             let value = row.values.get_mut(at).map(std::mem::take).unwrap_or_default();
-            let ty = row.fields.get(at).map_or(DataType::Text, |(_, ty)| ty.clone());
+            // A variable's domain checks even a value of that domain, which is NULL if there was no row.
+            let ty = row.fields.get(at).map_or(DataType::Text, |(_, ty)| ty.of_values());
             self.give(target, Assigned::Value(value, ty)).await?;
         }
         Ok(())

@@ -517,9 +517,13 @@ impl<'b> Run<'_, 'b> {
     }
 }
 
+/// The columns of a statement with their domains, which a record takes over.
 pub(super) fn fields_of(planned: &PlannedStatement) -> Fields {
     let columns = planned.columns.as_deref().unwrap_or_default();
-    let fields: Fields = columns.iter().map(|c| (Arc::from(c.name.as_str()), c.ty.clone())).collect();
+    let fields: Fields = columns
+        .iter()
+        .map(|c| (Arc::from(c.name.as_str()), c.declared.as_ref().unwrap_or(&c.ty).clone()))
+        .collect();
     fields.with_collations(columns.iter().map(|c| c.collation))
 }
 

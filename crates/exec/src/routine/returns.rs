@@ -173,11 +173,12 @@ impl Run<'_, '_> {
         }
         check_types(&rows.fields, &wanted, "structure of query does not match function result type")?;
         for (at, ((_, from), to)) in rows.fields.iter().zip(&wanted).enumerate() {
-            // The caller relies on the lengths and precisions of the columns, as when it stores the rows.
+            // The caller relies on the domains, lengths and precisions of the columns, as when it stores the rows.
             let base = to.base();
-            let needs_fit = base != base.without_modifier() && !is_no_op(from, &base);
-            if needs_fit || is_named_by(from, to) {
-                let to = if needs_fit { &base } else { to };
+            let needs_check = to.is_domain() && from != to && !to.is_commit_timestamp();
+            let needs_fit = base != base.without_modifier() && !is_no_op(&from.base(), &base);
+            if needs_check || needs_fit || is_named_by(from, to) {
+                let to = if needs_fit && !needs_check { &base } else { to };
                 for row in &mut rows.rows {
                     row[at] = self.convert(std::mem::take(&mut row[at]), from, to).await?;
                 }
@@ -196,7 +197,7 @@ pub(super) fn is_name(ty: &DataType) -> bool {
 
 /// `true` between `text` and `regclass` or its like. Functions from before release 0.5 may return one for the other.
 fn is_named_by(from: &DataType, to: &DataType) -> bool {
-    *from == DataType::Text && is_name(&to.base()) || is_name(from) && *to == DataType::Text
+    from.base() == DataType::Text && is_name(&to.base()) || is_name(&from.base()) && *to == DataType::Text
 }
 
 /// Refuses fields whose types are not those of a function's result.

@@ -53,8 +53,8 @@ impl Rows {
     /// Each row as one value, for a function that returns `record` and declares no columns.
     pub(super) fn into_records(self, catalog: &meridian_catalog::CatalogSnapshot) -> Vec<Vec<Datum>> {
         let record = |mut row: Vec<Datum>| match &*self.fields {
-            [(_, ty)] if ty.is_composite() || *ty == DataType::Record => {
-                super::returns::with_type(catalog, row.pop().unwrap_or_default(), ty)
+            [(_, ty)] if ty.of_values().is_composite() || *ty == DataType::Record => {
+                super::returns::with_type(catalog, row.pop().unwrap_or_default(), &ty.of_values())
             }
             _ => super::returns::described(catalog, row, &self.fields),
         };
@@ -81,7 +81,8 @@ impl Rows {
     /// The type of the only column, if each of its values is a whole row of the function's result.
     pub(super) fn whole_row_type(&self, routine: &Routine) -> Option<DataType> {
         let is_row = |ty: &DataType| ty.is_composite() || *ty == DataType::Record;
-        let [(_, ty)] = &*self.fields else { return None };
+        let [(_, declared)] = &*self.fields else { return None };
+        let ty = &declared.of_values();
         let is_field = match routine.columns.as_slice() {
             [_] if ty.oid() != DataType::Record.oid() && ty.oid() == routine.result.oid() => false,
             [(_, field)] if is_row(field) => !(*ty == DataType::Record && self.wraps(field)),
@@ -323,7 +324,7 @@ impl<'h, 'b> Run<'h, 'b> {
                 return Err(SqlError::new(SqlState::CARDINALITY_VIOLATION, message));
             }
             let value = rows.pop().and_then(|mut row| row.pop()).unwrap_or_default();
-            Ok((value, fields[0].1.clone()))
+            Ok((value, fields[0].1.of_values()))
         })
     }
 

@@ -24,7 +24,7 @@ fn invalid_query(message: &'static str, detail: &'static str) -> SqlError {
 
 /// Refuses a column of the result whose type is not that of the values which it gets.
 fn check_type(message: &'static str, source: &DataType, (at, result): (usize, &DataType)) -> Result<()> {
-    if source.same_type(result) || *source == DataType::Text && is_name(result) {
+    if source.same_type(result) || source.base() == DataType::Text && is_name(result) {
         return Ok(());
     }
     Err(mismatch(
@@ -46,8 +46,9 @@ impl Run<'_, '_> {
     }
 
     fn texts_of(&self, rows: &Rows, row: &[Datum]) -> Texts {
-        let text =
-            |(value, (_, ty)): (&Datum, &(_, DataType))| (!value.is_null()).then(|| self.text_of(value, ty));
+        let text = |(value, (_, ty)): (&Datum, &(_, DataType))| {
+            (!value.is_null()).then(|| self.text_of(value, &ty.of_values()))
+        };
         row.iter().zip(rows.fields.iter()).map(text).collect()
     }
 
@@ -183,7 +184,7 @@ impl Run<'_, '_> {
         check_type(CONNECTBY_RESULT, parent_type, (1, &types[1]))?;
         let children =
             format!("{select} WHERE {parent} = $1 AND {key} IS NOT NULL AND {key} <> {parent} {order}");
-        let sought = parent_type.without_modifier();
+        let sought = parent_type.of_values().without_modifier();
 
         let mut open = vec![Node { key: text_at(args, first)?.to_owned(), parent: None, level: 0 }];
         let (mut branch, mut on_branch) = (Vec::<String>::new(), HashSet::new());

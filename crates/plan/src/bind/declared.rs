@@ -119,6 +119,11 @@ impl Binder<'_> {
         (is_rounded(&declared) && declared.same_type(&column.ty)).then(|| declared.type_modifier())
     }
 
+    /// See [`OutputColumn::declared`](crate::OutputColumn::declared). Only a table's writer checks commit timestamps.
+    pub(crate) fn declared_result(&self, column: &OutCol) -> Option<DataType> {
+        self.declared_of_column(column.col).filter(|ty| ty.same_type(&column.ty) && !ty.is_commit_timestamp())
+    }
+
     /// The type that a view or a table gives a query's column.
     pub(super) fn declared_type(&self, column: &OutCol) -> DataType {
         let domain = self.declared_of_column(column.col).filter(|domain| domain.same_type(&column.ty));
