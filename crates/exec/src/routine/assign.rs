@@ -104,7 +104,7 @@ impl Run<'_, '_> {
 
     /// What an expression gives to an assignment. A record alone gives its row with the names of its fields.
     pub(super) async fn assigned(&mut self, sql: &Sql) -> Result<Assigned> {
-        if let Some(slot) = self.frame.find(&sql.text)
+        if let Some(slot) = self.frame.named_by(&sql.text)
             && let Some(row) = self.frame.row_at(slot)
         {
             return Ok(if self.frame.slot(slot).is_absent {

@@ -45,7 +45,7 @@ impl Run<'_, '_> {
     }
 
     pub(super) async fn return_next(&mut self, value: Option<&Sql>) -> Result<()> {
-        let variable = value.and_then(|sql| self.frame.find(&sql.text)).map(|slot| self.frame.slot(slot));
+        let variable = value.and_then(|sql| self.frame.named_by(&sql.text)).map(|slot| self.frame.slot(slot));
         let width = self.routine.map_or(0, |routine| routine.columns.len());
         let row = match variable {
             Some(slot) if matches!(slot.held, Held::Row(None)) => return Err(unassigned(&slot.name)),

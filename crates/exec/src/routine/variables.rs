@@ -315,6 +315,19 @@ impl<'b> Frame<'b> {
         self.innermost(name).map(|at| self.behind_alias(at))
     }
 
+    /// The slot of the variable that an expression consists of, if that is a name without quotes.
+    pub(super) fn named_by(&self, expression: &str) -> Option<usize> {
+        let name = expression.trim();
+        let is_letter = |c: char| c.is_ascii_alphabetic() || c == '_' || !c.is_ascii();
+        if !name.starts_with(is_letter)
+            || !name.chars().all(|c| is_letter(c) || c.is_ascii_digit() || c == '$')
+        {
+            return None;
+        }
+        let is_own = |slot: &Slot<'_>| slot.name.bytes().eq(name.bytes().map(|b| b.to_ascii_lowercase()));
+        self.slots.iter().rposition(is_own).map(|at| self.behind_alias(at))
+    }
+
     /// The last slot that has a name.
     fn innermost(&self, name: &str) -> Option<usize> {
         self.slots.iter().rposition(|slot| *slot.name == *name)
