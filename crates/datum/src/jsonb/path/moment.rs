@@ -136,8 +136,18 @@ impl Moment {
             Datum::Time(time) => Moment { day: None, time: Some(*time), zone: None },
             Datum::Timestamp(us) => Moment::at(*us, None),
             Datum::TimestampTz(us) => Moment::at(*us, Some(0)),
-            zoned => Moment::read(&to_text(&EvalContext::default(), zoned, &time_tz()), None, false)?,
+            zoned => Moment::of_time_tz(&to_text(&EvalContext::default(), zoned, &time_tz()))?,
         })
+    }
+
+    /// Reads the output of a `timetz`. Its offset may have seconds, which no template reads.
+    fn of_time_tz(text: &str) -> Result<Moment> {
+        let split = text.rsplit_once(':').filter(|_| text.matches(':').count() == 4);
+        let (start, seconds) =
+            split.map_or((text, 0), |(start, end)| (start, end.parse::<i64>().unwrap_or(0)));
+        let seconds = if text.contains('-') { -seconds } else { seconds };
+        let moment = Moment::read(start, None, false)?;
+        Ok(Moment { zone: moment.zone.map(|east| east + seconds * US_PER_SECOND), ..moment })
     }
 
     fn at(local: i64, zone: Option<i64>) -> Moment {
@@ -221,9 +231,13 @@ impl Moment {
         let mut json = String::new();
         write_json(&EvalContext::default(), &value, &ty, &mut json);
         let text = json.trim_matches('"');
-        let Some(east) = self.zone else { return text.to_owned() };
+        let Some(east) = self.zone.filter(|_| !text.ends_with("infinity")) else { return text.to_owned() };
         let (sign, hours) = (if east < 0 { '-' } else { '+' }, east.abs() / US_PER_HOUR);
-        let zone = format!("{sign}{hours:02}:{:02}", east.abs() % US_PER_HOUR / US_PER_MINUTE);
+        let minutes = east.abs() % US_PER_HOUR / US_PER_MINUTE;
+        let zone = match east.abs() % US_PER_MINUTE / US_PER_SECOND {
+            0 => format!("{sign}{hours:02}:{minutes:02}"),
+            seconds => format!("{sign}{hours:02}:{minutes:02}:{seconds:02}"),
+        };
         text.strip_suffix(" BC").map_or_else(|| format!("{text}{zone}"), |text| format!("{text}{zone} BC"))
     }
 

@@ -52,9 +52,10 @@ impl Expr {
             Expr::Last => out.push_str("last"),
             Expr::Steps(from, steps) => {
                 match &**from {
-                    number @ Expr::Number(_) => {
+                    // The stored text is parsed again, and no step may follow these directly.
+                    head @ (Expr::Number(_) | Expr::Not(_) | Expr::IsUnknown(_) | Expr::Exists(_)) => {
                         out.push('(');
-                        number.write(false, out);
+                        head.write(false, out);
                         out.push(')');
                     }
                     from => from.write(true, out),
