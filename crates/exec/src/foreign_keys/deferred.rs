@@ -519,7 +519,7 @@ impl Deferred {
     pub fn roll_back_to(&self, mark: &DeferredMark) {
         let latest = self.0.state.lock().clone();
         self.restore(mark);
-        if !mark.0.cursors.open.is_empty() {
+        if !mark.0.cursors.is_empty() {
             self.cursors(|all| all.keep_places(&latest.cursors));
         }
         if !mark.0.descriptors.is_empty() {

@@ -2,7 +2,7 @@
 //! Like the [rows of a loop](super::feed), theirs are read as they are fetched, until another statement runs or the call ends.
 
 use super::variables::Place;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use meridian_datum::DataType;
@@ -99,8 +99,8 @@ impl Cursor {
 pub struct Cursors {
     /// By name.
     pub open: BTreeMap<String, Cursor>,
-    /// The names of those that have become portals of the session, and are not closed.
-    handed: BTreeSet<String>,
+    /// The positions of those that have become portals of the session, and are not closed.
+    handed: BTreeMap<String, usize>,
     /// How many have got a name that no function has chosen.
     unnamed: u64,
 }
@@ -109,8 +109,20 @@ impl Cursors {
     /// Takes a cursor out, to become a portal of the session.
     pub fn hand_over(&mut self, name: &str) -> Option<Cursor> {
         let (name, cursor) = self.open.remove_entry(name)?;
-        self.handed.insert(name);
+        self.handed.insert(name, cursor.at);
         Some(cursor)
+    }
+
+    /// Notes the position of a portal, if it was one of these. A rollback may bring it back.
+    pub fn note_moved(&mut self, name: &str, at: usize) {
+        if let Some(known) = self.handed.get_mut(name) {
+            *known = at;
+        }
+    }
+
+    /// `true` if there is none, here or among the session's portals.
+    pub(crate) fn is_empty(&self) -> bool {
+        self.open.is_empty() && self.handed.is_empty()
     }
 
     /// Closes a cursor for good, or all of them. Returns `true` if the named one was among `open`.
@@ -135,9 +147,13 @@ impl Cursors {
             // The rollback has dropped the portal that it had become.
             _ => {
                 cursor.is_revived = true;
-                latest.handed.contains(name)
+                cursor.at = latest.handed.get(name).copied().unwrap_or(cursor.at);
+                latest.handed.contains_key(name)
             }
         });
+        for (name, at) in &latest.handed {
+            self.note_moved(name, *at);
+        }
     }
 
     fn unique_name(&mut self) -> String {
