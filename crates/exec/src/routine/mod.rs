@@ -10,6 +10,7 @@
 //!   DO, CALL ───── Session ─────── its host ────┘
 //! ```
 
+mod altered;
 mod assign;
 mod body;
 mod call;

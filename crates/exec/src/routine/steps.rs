@@ -311,7 +311,9 @@ impl<'h, 'b> Run<'h, 'b> {
         }
         // Its cursor was opened after the mark.
         self.open_query = None;
+        let catalog = self.catalog_of_rows();
         self.host.undo().await?;
+        self.follow_row_types(catalog);
         self.is_stale = true;
         self.frame.enter("");
         for (name, value) in [("sqlstate", error.state.code()), ("sqlerrm", &*error.message)] {
@@ -552,7 +554,9 @@ impl<'h, 'b> Run<'h, 'b> {
         {
             self.check_outputs(sql)?;
         }
+        let catalog = self.catalog_of_rows();
         let rows = self.source(source, wanted).await?;
+        self.follow_row_types(catalog);
         self.row_count = rows.affected.max(rows.rows.len() as u64);
         let sets_found = !is_dynamic && (is_perform || !rows.are_of_utility());
         let Some(into) = into else {

@@ -302,6 +302,17 @@ impl<'b> Frame<'b> {
         self.declare(Slot::value("found", DataType::Bool, Datum::Bool(false)));
     }
 
+    /// `true` if the body has declared a variable of a row type.
+    pub(super) fn has_row_variables(&self) -> bool {
+        self.slots.iter().skip(self.found.unwrap_or(0)).any(|slot| matches!(slot.ty, VariableType::Row(_)))
+    }
+
+    /// Changes the variables that the body has declared. The parameters keep the types that the caller expects.
+    pub(super) fn change_declared(&mut self, change: impl FnMut(&mut Slot<'b>)) {
+        self.slots.iter_mut().skip(self.found.unwrap_or(0)).for_each(change);
+        self.layout = None;
+    }
+
     pub(super) fn found_slot(&self) -> Option<usize> {
         self.found
     }
