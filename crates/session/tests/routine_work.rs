@@ -36,3 +36,28 @@ async fn rows_that_are_not_wanted_are_not_read() {
         before = read;
     }
 }
+
+#[tokio::test]
+async fn a_stable_helper_sees_the_writes_of_a_locks_last_holder() {
+    let world = World::new().await;
+    let (mut waiter, mut holder) = (world.session().await, world.session().await);
+    for sql in [
+        "create table t (a int primary key, b int)",
+        "insert into t values (1, 0)",
+        "create function helper() returns int language plpgsql stable as 'begin return (select b from t); end'",
+        "create function locked() returns int language plpgsql as
+         'begin perform pg_advisory_xact_lock(1); return helper(); end'",
+        "select pg_advisory_lock(1)",
+    ] {
+        let out = run_block(&mut holder, sql).await;
+        assert!(!out.contains("ERROR"), "{sql}: {out}");
+    }
+    run_block(&mut waiter, "set default_transaction_isolation = 'read committed'").await;
+    let write = async {
+        tokio::time::sleep(std::time::Duration::from_millis(200)).await;
+        run_block(&mut holder, "update t set b = 7").await;
+        run_block(&mut holder, "select pg_advisory_unlock(1)").await;
+    };
+    let (out, ()) = tokio::join!(run_block(&mut waiter, "select locked() from t"), write);
+    assert_eq!(out.lines().nth(1).map(str::trim), Some("7"), "{out}");
+}
