@@ -168,6 +168,14 @@ impl Deferred {
         !self.0.state.lock().cursors.open.is_empty()
     }
 
+    /// Notes the position of a portal, if a function has opened it. For other portals it copies nothing.
+    pub fn note_portal_moved(&self, name: &str, at: usize) {
+        let is_of_function = self.0.state.lock().cursors.has_handed(name);
+        if is_of_function {
+            self.cursors(|cursors| cursors.note_moved(name, at));
+        }
+    }
+
     /// Looks at the cursors that functions have opened, or changes them.
     pub fn cursors<T>(&self, change: impl FnOnce(&mut Cursors) -> T) -> T {
         let mut state = self.0.state.lock();

@@ -114,10 +114,15 @@ impl Cursors {
     }
 
     /// Notes the position of a portal, if it was one of these. A rollback may bring it back.
-    pub fn note_moved(&mut self, name: &str, at: usize) {
+    pub(crate) fn note_moved(&mut self, name: &str, at: usize) {
         if let Some(known) = self.handed.get_mut(name) {
             *known = at;
         }
+    }
+
+    /// `true` if a portal of the session began as one of these.
+    pub(crate) fn has_handed(&self, name: &str) -> bool {
+        self.handed.contains_key(name)
     }
 
     /// `true` if there is none, here or among the session's portals.

@@ -186,7 +186,7 @@ impl Session {
         }
         let fetched = self.pull(&mut portal, direction, (!is_move).then_some(&*rows), sink).await;
         if let (PortalState::Running(running), Some(t)) = (&portal.state, self.txn.open()) {
-            t.attempt.deferred.cursors(|cursors| cursors.note_moved(name, running.position() as usize));
+            t.attempt.deferred.note_portal_moved(name, running.position() as usize);
         }
         self.portals.put_back(name, portal, &fetched);
         self.client.note_cursors(&self.txn, &self.portals);
