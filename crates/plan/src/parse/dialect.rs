@@ -155,7 +155,11 @@ impl Dialect for Postgres {
     }
 
     fn prec_value(&self, precedence: Precedence) -> u8 {
-        BASE.prec_value(precedence)
+        match precedence {
+            // The bounds of a subscript are read with this one. They are whole expressions, which a colon ends.
+            Precedence::Colon => NONE,
+            other => BASE.prec_value(other),
+        }
     }
 
     fn supports_named_fn_args_with_assignment_operator(&self) -> bool {
@@ -264,6 +268,17 @@ impl Dialect for Postgres {
                 if w.keyword == Keyword::INTERVAL
                     && second.token == Token::LParen
                     && matches!(parser.peek_nth_token_ref(4).token, Token::SingleQuotedString(_)) =>
+            {
+                Some(typed_string(parser))
+            }
+            // `timestamptz(0) '2020-01-01'`: sqlparser reads a modifier only behind a key word.
+            Token::Word(w)
+                if second.token == Token::LParen
+                    && matches!(parser.peek_nth_token_ref(2).token, Token::Number(..))
+                    && matches!(parser.peek_nth_token_ref(4).token, Token::SingleQuotedString(_))
+                    && parser.peek_nth_token_ref(3).token == Token::RParen
+                    && key_word(&w.value).is_none()
+                    && meridian_datum::DataType::from_name(&w.value.to_ascii_lowercase()).is_some() =>
             {
                 Some(typed_string(parser))
             }
