@@ -604,7 +604,7 @@ impl Binder<'_> {
         let at = self.operator_position(left, right);
         let symbol = operator_symbol(op).map_err(|e| e.at(at))?;
         let schema = super::operator::operator_schema(op);
-        // With parentheses of its own a subquery is a value: an array.
+        // With parentheses of its own a subquery may be an array, which stored SQL and older programs rely on.
         if let ast::Expr::Subquery(q) = right {
             return self.quantified(all, left, (schema.as_deref(), symbol.as_str()), q, at, cx);
         }
@@ -615,6 +615,9 @@ impl Binder<'_> {
             array = self.coerce(array, &DataType::array(element), CastContext::Implicit, position(right))?;
         }
         let Some(element) = array.ty().element() else {
+            if let ast::Expr::Subquery(q) = strip_nested(right) {
+                return self.quantified(all, left, (schema.as_deref(), symbol.as_str()), q, at, cx);
+            }
             let message = "op ANY/ALL (array) requires array on right side";
             return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, message).at(at));
         };

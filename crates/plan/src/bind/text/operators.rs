@@ -6,6 +6,7 @@ use sqlparser::ast::{self, BinaryOperator};
 use super::Writer;
 use super::expr::row_items;
 use super::node::Node;
+use crate::bind::expr::strip_nested;
 use crate::bind::extension::stored_operator;
 use crate::bind::ops::{operator_symbol, type_of_list};
 use crate::bind::types::common_type;
@@ -281,7 +282,9 @@ impl<'q> Writer<'_, 'q> {
         all: bool,
     ) -> Result<Node<'q>> {
         let symbol = operator_symbol(op)?;
-        if let ast::Expr::Subquery(query) = right {
+        if let ast::Expr::Subquery(query) = strip_nested(right)
+            && (matches!(right, ast::Expr::Subquery(_)) || self.ty(right).element().is_none())
+        {
             return self.subquery_of(left, (&symbol, if all { "ALL " } else { "ANY " }), query);
         }
         let ty = match self.ty(right) {
