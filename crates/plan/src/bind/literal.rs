@@ -3,6 +3,7 @@
 use meridian_datum::{CastContext, DataType, Datum, Result, SqlError, SqlState, parse_text};
 use sqlparser::ast::{self, Value};
 
+use super::expr::strip_nested;
 use super::{At, Binder, pos};
 use crate::expr::Expr;
 
@@ -13,8 +14,11 @@ impl Binder<'_> {
             Value::Number(n, _) => self.number(n, at),
             Value::SingleQuotedString(s)
             | Value::EscapedStringLiteral(s)
-            | Value::UnicodeStringLiteral(s)
-            | Value::NationalStringLiteral(s) => text(s, at),
+            | Value::UnicodeStringLiteral(s) => text(s, at),
+            Value::NationalStringLiteral(s) => {
+                let ty = DataType::Char(None);
+                Ok(Expr::Const(parse_text(self.ctx.eval, s, &ty).at(at)?, ty))
+            }
             Value::DollarQuotedString(d) => text(&d.value, at),
             Value::Boolean(b) => Ok(Expr::bool(*b)),
             Value::Null => Ok(Expr::Const(Datum::Null, DataType::Unknown)),
@@ -46,14 +50,9 @@ impl Binder<'_> {
 
     /// `-1` is a literal of its own, so that `-2147483648` is an integer.
     pub(super) fn negative_literal(&mut self, e: &ast::Expr) -> Result<Option<Expr>> {
-        let (mut e, mut is_negative) = (e, true);
-        while let ast::Expr::UnaryOp { op: ast::UnaryOperator::Minus, expr } = e {
-            (e, is_negative) = (expr, !is_negative);
-        }
-        let ast::Expr::Value(v) = e else { return Ok(None) };
-        let Value::Number(n, _) = &v.value else { return Ok(None) };
-        let sign = if is_negative { "-" } else { "" };
-        self.number(&format!("{sign}{n}"), pos(v.span)).map(Some)
+        let Some((is_negative, digits, at)) = signed_number(e) else { return Ok(None) };
+        let sign = if is_negative { "" } else { "-" };
+        self.number(&format!("{sign}{digits}"), at).map(Some)
     }
 
     /// `DATE '2020-01-01'`.
@@ -72,6 +71,17 @@ pub(super) fn literal_type(t: &ast::TypedString, ty: DataType) -> DataType {
     use ast::DataType as A;
     let is_bare = matches!(t.data_type, A::Char(None) | A::Character(None) | A::Bit(None));
     if is_bare { ty.without_modifier() } else { ty }
+}
+
+/// A number behind any minus signs and parentheses: `true` if they make it negative, its digits and its position.
+pub(super) fn signed_number(e: &ast::Expr) -> Option<(bool, &str, u32)> {
+    let (mut e, mut is_negative) = (strip_nested(e), false);
+    while let ast::Expr::UnaryOp { op: ast::UnaryOperator::Minus, expr } = e {
+        (e, is_negative) = (strip_nested(expr), !is_negative);
+    }
+    let ast::Expr::Value(v) = e else { return None };
+    let Value::Number(digits, _) = &v.value else { return None };
+    Some((is_negative, digits.as_str(), pos(v.span)))
 }
 
 /// A string literal, of no type yet.

@@ -60,6 +60,7 @@ fn is_literal(token: &Token) -> bool {
         Token::Number(..)
             | Token::SingleQuotedString(_)
             | Token::SingleQuotedByteStringLiteral(_)
+            | Token::NationalStringLiteral(_)
             | Token::HexStringLiteral(_)
     )
 }

@@ -217,7 +217,15 @@ impl Lexer<'_> {
         match first {
             b'\'' => self.string(Kind::Plain, 1),
             b'E' | b'e' if second == b'\'' => self.string(Kind::Escaped, 2),
-            b'N' | b'n' if second == b'\'' => self.string(Kind::Plain, 2),
+            b'N' | b'n' if second == b'\'' => {
+                // `N'...'` is a `character`, whose trailing blanks do not count. Without any it stays untyped, since
+                // programs for earlier releases write dates and numbers in this way.
+                let text = strings::read(self, Kind::Plain, 2)?;
+                Ok(match text.ends_with(' ') {
+                    true => Token::NationalStringLiteral(text),
+                    false => Token::SingleQuotedString(text),
+                })
+            }
             b'B' | b'b' if second == b'\'' => {
                 let Token::SingleQuotedString(s) = self.string(Kind::Plain, 2)? else {
                     unreachable!("a string")

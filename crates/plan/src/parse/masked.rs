@@ -40,6 +40,7 @@ pub fn masked(sql: &str) -> Option<String> {
             Token::Number(..)
             | Token::SingleQuotedString(_)
             | Token::SingleQuotedByteStringLiteral(_)
+            | Token::NationalStringLiteral(_)
             | Token::HexStringLiteral(_) => out.push('_'),
             _ => out.push_str(&sql[start..end]),
         }

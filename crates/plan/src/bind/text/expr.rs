@@ -8,6 +8,7 @@ use super::findings::unbound;
 use super::node::{By, Node, Piece};
 use crate::bind::expr::strip_nested;
 use crate::bind::func::{call_syntax, is_row_constructor};
+use crate::bind::literal::signed_number;
 use crate::bind::names_of;
 use crate::bind::ops::operator_symbol;
 use crate::parse::markers::is_whole_row;
@@ -193,7 +194,9 @@ impl<'q> Writer<'_, 'q> {
             A::UnaryOp { op: UnaryOperator::Not, expr } => {
                 Node::Not(Box::new(self.coerced(expr, &DataType::Bool)?))
             }
-            A::UnaryOp { op: UnaryOperator::Minus, expr } if matches!(**expr, A::Value(_)) => {
+            A::UnaryOp { op: UnaryOperator::Minus, expr }
+                if matches!(**expr, A::Value(_)) || signed_number(expr).is_some() =>
+            {
                 self.constant_of(e)?
             }
             A::UnaryOp { op, expr } => {
