@@ -474,6 +474,26 @@ impl Resolver<'_> {
         {
             return Err(super::newer::during_upgrade(&format!("type {last}")));
         }
+        // These key words are no names in `pg_catalog`, so in quotes they may mean a user's type.
+        const KEY_WORDS: [&str; 10] = [
+            "bigint",
+            "boolean",
+            "character",
+            "dec",
+            "decimal",
+            "float",
+            "int",
+            "integer",
+            "real",
+            "smallint",
+        ];
+        if quoted
+            && modifiers.is_empty()
+            && KEY_WORDS.contains(&last)
+            && let Some(own) = self.user_type(&parts)?
+        {
+            return Ok(own);
+        }
         let ty = match last {
             // Only the key word means `bit(1)`.
             "bit" if builtin && modifiers.is_empty() => {
