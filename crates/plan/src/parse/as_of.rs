@@ -103,10 +103,14 @@ pub(crate) fn as_of_value(text: &str, eval: &meridian_datum::EvalContext) -> Res
         let nanos: u64 = whole.parse().map_err(|_| invalid())?;
         return Ok(AsOf::At(meridian_types::Timestamp::from_nanos(nanos)));
     }
+    // The sign covers all fields, unless others have signs of their own, as in `-1 days -02:00:00`.
+    let has_signs = trimmed.contains(" -") || trimmed.contains(" +");
     if let Some(span) = trimmed.strip_prefix('-')
-        && let Ok(Datum::Interval(i)) = parse_text(eval, span, &DataType::Interval)
+        && let Ok(Datum::Interval(i)) =
+            parse_text(eval, if has_signs { trimmed } else { span }, &DataType::Interval)
     {
-        let nanos = u64::try_from(i.span()).map_err(|_| invalid())?.saturating_mul(1_000);
+        let micros = if has_signs { -i.span() } else { i.span() };
+        let nanos = u64::try_from(micros).map_err(|_| invalid())?.saturating_mul(1_000);
         return Ok(AsOf::Ago(nanos));
     }
     // PostgreSQL's timestamps end at microseconds; the store's do not, so further digits are read here.

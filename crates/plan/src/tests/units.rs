@@ -133,6 +133,9 @@ fn as_of_names_a_moment() {
     let as_of = |text: &str| f.plan(&format!("SELECT * FROM log AS OF SYSTEM TIME {text}")).unwrap().as_of;
     let at = |n| Some(AsOf::At(meridian_types::Timestamp::from_nanos(n)));
     assert_eq!(as_of("'-10s'"), Some(AsOf::Ago(10_000_000_000)));
+    assert_eq!(as_of("'-1 day +23:59:50'"), Some(AsOf::Ago(10_000_000_000)));
+    assert_eq!(as_of("'-1 min -10s'"), Some(AsOf::Ago(70_000_000_000)));
+    assert_eq!(as_of("'-1 min 10s'"), Some(AsOf::Ago(70_000_000_000)));
     assert_eq!(as_of("1700000000000000001"), at(1_700_000_000_000_000_001));
     assert_eq!(as_of("'1970-01-01 00:00:01.123456789+00'"), at(1_123_456_789));
 }
