@@ -4,7 +4,6 @@ use meridian_catalog::Timing;
 use meridian_datum::{Result, SqlError, SqlState};
 use sqlparser::ast;
 use sqlparser::parser::{Parser, ParserError};
-use sqlparser::tokenizer::Token;
 
 use super::commands::{Command, TableName, table_name};
 use super::cursor::Cursor;
@@ -87,26 +86,10 @@ fn create(c: &mut Cursor<'_>) -> Result<DomainSyntax> {
 
 /// Reads a default up to the next constraint, as in `DEFAULT 1 NOT NULL`.
 fn default(c: &mut Cursor<'_>) -> Result<ast::Expr> {
-    let mut depth = 0;
-    let mut end = c.at;
-    while let Some(token) = c.tokens.get(end) {
-        match &token.token {
-            Token::LParen | Token::LBracket => depth += 1,
-            Token::RParen | Token::RBracket => depth -= 1,
-            Token::Word(w) if depth == 0 && end > c.at && w.quote_style.is_none() => {
-                let word = w.value.to_ascii_uppercase();
-                if matches!(word.as_str(), "CONSTRAINT" | "NOT" | "NULL" | "CHECK" | "COLLATE") {
-                    break;
-                }
-            }
-            _ => {}
-        }
-        end += 1;
-    }
+    let end = c.end_of_default();
     let mut own = Cursor { tokens: &c.tokens[..end], at: c.at, source: c.source };
     let value = with_parser(&mut own, Parser::parse_expr)?;
-    own.expect_end()?;
-    c.at = end;
+    c.at = own.at;
     Ok(value)
 }
 
@@ -156,7 +139,7 @@ fn rule(c: &mut Cursor<'_>, is_new: bool) -> Result<DomainRule> {
 
 fn change(c: &mut Cursor<'_>) -> Result<Option<DomainChange>> {
     Ok(Some(if c.words(&["SET", "DEFAULT"]) {
-        DomainChange::SetDefault(Some(default(c)?))
+        DomainChange::SetDefault(Some(with_parser(c, Parser::parse_expr)?))
     } else if c.words(&["DROP", "DEFAULT"]) {
         DomainChange::SetDefault(None)
     } else if c.words(&["SET", "NOT", "NULL"]) {

@@ -17,9 +17,22 @@ impl Cursor<'_> {
         self.fragment(self.end_of_item(), &mut ExtraClauses::default(), Parser::parse_expr)
     }
 
-    /// Reads the DEFAULT of a column definition. A COLLATE after it belongs to the column.
+    /// The index beyond which a DEFAULT can't reach. A COLLATE after it belongs to the column or the domain.
+    pub(super) fn end_of_default(&self) -> usize {
+        let cases = std::cell::Cell::new(0usize);
+        self.find_unnested(|c| {
+            if c.is_word("CASE") {
+                cases.set(cases.get() + 1);
+            } else if c.is_word("END") {
+                cases.set(cases.get().saturating_sub(1));
+            }
+            c.is(&Token::Comma) || cases.get() == 0 && c.is_word("COLLATE")
+        })
+    }
+
+    /// Reads the DEFAULT of a column definition.
     pub(super) fn default_expression(&mut self) -> Result<Expr> {
-        let end = self.find_unnested(|c| c.is(&Token::Comma) || c.is_word("COLLATE"));
+        let end = self.end_of_default();
         self.fragment(end, &mut ExtraClauses::default(), Parser::parse_expr)
     }
 
