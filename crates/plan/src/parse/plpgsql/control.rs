@@ -5,7 +5,7 @@ use sqlparser::tokenizer::Token;
 
 use super::steps::with_text;
 use super::{Parser, syntax};
-use crate::parse::cursor::is_word;
+use crate::parse::cursor::{Cursor, is_word};
 use crate::parse::slice;
 use crate::routine::syntax::{Action, Kept, Over, Source, Sql, Step};
 
@@ -158,7 +158,8 @@ impl Parser<'_> {
         });
         if let Some(dots) = dots {
             let variable = one("integer FOR loop")?;
-            let by = tokens.iter().position(|t| is_word(&t.token, "BY")).filter(|by| *by > dots);
+            let bound = Cursor { tokens, at: dots, source: self.c.source };
+            let by = Some(bound.find_unnested(|c| c.is_word("BY"))).filter(|by| *by < tokens.len());
             let (dot, end) = (tokens[dots].span.start.column, tokens[tokens.len() - 1].span.end.column);
             let text = |from, to| Sql {
                 text: slice(self.c.source, from, to).trim().into(),
