@@ -14,7 +14,7 @@ pub(super) fn bracket_array(tokens: &mut Vec<TokenWithSpan>, at: usize) {
     };
     // `varchar(10) ARRAY`
     let before = match at.checked_sub(1).map(|i| &tokens[i].token) {
-        Some(Token::RParen) => tokens[..at].iter().rposition(|t| t.token == Token::LParen),
+        Some(Token::RParen) => super::enclosing(tokens, at - 1),
         Some(_) => Some(at),
         None => None,
     };

@@ -5,6 +5,7 @@ use sqlparser::tokenizer::{Token, TokenWithSpan};
 
 use super::markers::{JOIN_ALIAS, ROWS_FROM};
 use super::{has_at, is_at, name_end};
+use crate::parse::cursor::Cursor;
 
 /// `ROWS FROM (f(), g())` becomes a call of a marker function with the same arguments.
 pub(super) fn rows_from(tokens: &mut Vec<TokenWithSpan>, at: usize) {
@@ -12,14 +13,60 @@ pub(super) fn rows_from(tokens: &mut Vec<TokenWithSpan>, at: usize) {
         && (["FROM", "JOIN", "LATERAL"].iter().any(|word| is_at(tokens, at - 1, word))
             || matches!(tokens[at - 1].token, Token::Comma | Token::LParen));
     // `SELECT a, rows FROM (SELECT ...)` selects a column named `rows`.
-    let is_call = matches!(tokens.get(at + 3).map(|t| &t.token), Some(Token::Word(w))
-        if crate::parse::key_word(&w.value).is_none_or(|k| k.category == crate::parse::Category::Unreserved))
+    let is_call = matches!(tokens.get(at + 3).map(|t| &t.token), Some(Token::Word(_)))
+        && !["SELECT", "VALUES", "ONLY", "LATERAL"].iter().any(|word| is_at(tokens, at + 3, word))
         && (has_at(tokens, at + 4, &Token::LParen)
             || has_at(tokens, at + 6, &Token::LParen) && has_at(tokens, at + 4, &Token::Period));
     if begins_item && is_at(tokens, at + 1, "FROM") && has_at(tokens, at + 2, &Token::LParen) && is_call {
         tokens[at].token = Token::make_word(ROWS_FROM, Some('"'));
         tokens.remove(at + 1);
     }
+}
+
+/// `true` if the word JOIN at `at` needs ON or USING, unlike that of a cross join or a natural one.
+fn needs_condition(tokens: &[TokenWithSpan], at: usize) -> bool {
+    let is_kind =
+        |i: &usize| ["INNER", "OUTER", "LEFT", "RIGHT", "FULL"].iter().any(|w| is_at(tokens, *i, w));
+    let before = (0..at).rev().find(|i| !is_kind(i));
+    !before.is_some_and(|i| {
+        (is_at(tokens, i, "CROSS") || is_at(tokens, i, "NATURAL")) && !super::is_label(tokens, i)
+    })
+}
+
+/// `JOIN b CROSS JOIN c ON x` becomes `JOIN (b CROSS JOIN c) ON x`, and likewise with NATURAL. sqlparser nests only
+/// the other kinds of joins without parentheses.
+pub(super) fn nest_join(tokens: &mut Vec<TokenWithSpan>, at: usize) {
+    if super::is_label(tokens, at) || !needs_condition(tokens, at) {
+        return;
+    }
+    let next = |from: usize| {
+        let c = Cursor { tokens: &tokens[..], at: from, source: "" };
+        c.find_unnested(|c| {
+            c.is(&Token::Comma)
+                || ["JOIN", "ON", "USING", "WHERE", "SELECT"].iter().any(|word| c.is_word(word))
+                    && !super::is_label(c.tokens, c.at)
+        })
+    };
+    let mut end = next(at + 1);
+    if is_at(tokens, at + 1, "FROM") || !is_at(tokens, end, "JOIN") || needs_condition(tokens, end) {
+        return;
+    }
+    // The joins whose conditions are still to come.
+    let mut open = 1;
+    while open > 0 {
+        meridian_datum::tick(64);
+        end = next(end + 1);
+        if is_at(tokens, end, "JOIN") {
+            open += usize::from(needs_condition(tokens, end));
+        } else if is_at(tokens, end, "ON") || is_at(tokens, end, "USING") {
+            open -= 1;
+        } else {
+            return;
+        }
+    }
+    let (first, last) = (tokens[at + 1].span, tokens[end].span);
+    tokens.insert(end, TokenWithSpan { token: Token::RParen, span: last });
+    tokens.insert(at + 1, TokenWithSpan { token: Token::LParen, span: first });
 }
 
 /// `USING (a, b) AS x` becomes `USING (a, b, marker)`, where the marker holds the alias.

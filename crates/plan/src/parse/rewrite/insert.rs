@@ -11,8 +11,8 @@ pub(crate) enum Overriding {
     User,
 }
 
-/// Removes `OVERRIDING ... VALUE` and the parentheses of `(VALUES ...)` from the INSERT at `insert`. Returns the
-/// OVERRIDING clause with the position of the table name.
+/// Removes `OVERRIDING ... VALUE` and the parentheses of `(VALUES ...)` or `(WITH ...)` from the INSERT at `insert`.
+/// Returns the OVERRIDING clause with the position of the table name.
 pub(super) fn take(tokens: &mut Vec<TokenWithSpan>, insert: usize) -> Option<(u32, Overriding)> {
     let name = insert + 1 + usize::from(is_at(tokens, insert + 1, "INTO"));
     let mut at = name_end(tokens, name).filter(|_| name > insert + 1 || insert == 0)?;
@@ -25,7 +25,8 @@ pub(super) fn take(tokens: &mut Vec<TokenWithSpan>, insert: usize) -> Option<(u3
         // An alias without AS.
         at += 1;
     }
-    if has_at(tokens, at, &Token::LParen) && !wraps_values(tokens, at) {
+    let has_columns = has_at(tokens, at, &Token::LParen) && !looks_like_columns(tokens, at);
+    if has_columns {
         at = closing(tokens, at)? + 1;
     }
     let kinds = [("SYSTEM", Overriding::System), ("USER", Overriding::User)];
@@ -33,7 +34,7 @@ pub(super) fn take(tokens: &mut Vec<TokenWithSpan>, insert: usize) -> Option<(u3
     if overriding.is_some() {
         tokens.drain(at..at + 3);
     }
-    if wraps_values(tokens, at) {
+    while wraps_values(tokens, at) || !has_columns && looks_like_columns(tokens, at) {
         let close = closing(tokens, at)?;
         if ["UNION", "INTERSECT", "EXCEPT"].iter().any(|word| is_at(tokens, close + 1, word)) {
             // The parentheses group an operand, so they stay around a query that sqlparser recognises.
@@ -50,6 +51,12 @@ pub(super) fn take(tokens: &mut Vec<TokenWithSpan>, insert: usize) -> Option<(u3
         }
     }
     overriding.map(|(_, kind)| (tokens[name].span.start.column as u32, kind))
+}
+
+/// `true` for a query in parentheses that sqlparser would take for the list of columns. It recognises only SELECT there.
+fn looks_like_columns(tokens: &[TokenWithSpan], at: usize) -> bool {
+    let opened = (at..tokens.len()).take_while(|at| has_at(tokens, *at, &Token::LParen)).last();
+    opened.is_some_and(|open| wraps_values(tokens, open) || is_at(tokens, open + 1, "WITH"))
 }
 
 /// `true` for `(VALUES (`. Without the second parenthesis, `values` is the name of a column.

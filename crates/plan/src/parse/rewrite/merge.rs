@@ -59,6 +59,9 @@ fn find(
 ) -> Option<usize> {
     let mut depth = 0usize;
     for at in from..tokens.len() {
+        if matches!(tokens[at].token, Token::Word(_)) && super::is_label(tokens, at) {
+            continue;
+        }
         if depth == 0 && holds(tokens, at) {
             return Some(at);
         }
@@ -162,7 +165,8 @@ impl Merge<'_> {
             } else if self.is(action, "UPDATE") {
                 // Other dialects allow WHERE and DELETE here. The next round rejects them.
                 let ends = |t: &[TokenWithSpan], at: usize| {
-                    ["WHEN", "WHERE", "DELETE", "RETURNING"].iter().any(|w| is_word(&t[at].token, w))
+                    ["WHEN", "WHERE", "RETURNING"].iter().any(|w| is_word(&t[at].token, w))
+                        || super::words(t, at, &["DELETE", "WHERE"])
                 };
                 find(self.tokens, action + 1, &ends).unwrap_or(self.tokens.len())
             } else if self.is(action, "DO") {

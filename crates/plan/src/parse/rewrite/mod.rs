@@ -20,6 +20,7 @@
 //! | [`from`] | `FROM ONLY t` | `FROM t` + |
 //! | | `FROM t *` | `FROM t` |
 //! | | `ROWS FROM (f(), g())` | `#(f(), g())` |
+//! | | `JOIN b CROSS JOIN c ON x` | `JOIN (b CROSS JOIN c) ON x` |
 //! | | `USING (a) AS j` | `USING (a, #j)` |
 //! | | `f() AS (a int)` | `f() AS f (a int)` |
 //! | | `f() AS t (a text COLLATE "C")` | `f() AS t (a#C text)` |
@@ -40,6 +41,7 @@
 //! | [`names`] | `GROUP BY cube`, `OVER (day)`, `text.label` | the same, without a key word |
 //! | [`insert`] | `INSERT INTO t OVERRIDING USER VALUE ...` | `INSERT INTO t ...` + |
 //! | | `INSERT INTO t (VALUES (1))` | `INSERT INTO t VALUES (1)` |
+//! | | `INSERT INTO t (WITH q AS ...)` | `INSERT INTO t WITH q AS ...` |
 //! | | `INSERT INTO t (VALUES (1)) UNION ...` | `INSERT INTO t (SELECT * FROM (VALUES (1)) v) UNION ...` |
 //! | [`conflict`] | `ON CONFLICT (lower(a)) WHERE b` | `ON CONFLICT (#)` + |
 //! | [`parts`] | `SET a[1] = 5` | `SET # = 5` + |
@@ -138,6 +140,7 @@ fn at_token(tokens: &mut Vec<TokenWithSpan>, at: usize, clauses: &mut ExtraClaus
         Keyword::GROUP => grouping::quantifier(tokens, at),
         Keyword::GROUPING => grouping::nested_sets(tokens, at),
         Keyword::INSERT => clauses.overriding.extend(insert::take(tokens, at)),
+        Keyword::JOIN => from::nest_join(tokens, at),
         Keyword::ONLY => clauses.only.extend(from::take_only(tokens, at)),
         Keyword::OPERATOR => expressions::flatten_operator(tokens, at),
         Keyword::PRECEDING | Keyword::FOLLOWING => expressions::frame_bound(tokens, at),

@@ -101,7 +101,13 @@ pub(super) fn name_empty_list(tokens: &mut Vec<TokenWithSpan>, at: usize) {
         Some(_) => false,
     };
     let is_of_policy = at > 0 && is_at(tokens, at - 1, "FOR");
-    if is_empty && !is_label(tokens, at) && !is_of_policy {
+    // Any word may be an argument of a trigger's function.
+    let is_of_trigger = || {
+        (0..at).any(|i| {
+            words(tokens, i, &["EXECUTE", "FUNCTION"]) || words(tokens, i, &["EXECUTE", "PROCEDURE"])
+        })
+    };
+    if is_empty && !is_label(tokens, at) && !is_of_policy && !is_of_trigger() {
         let span = tokens[at].span;
         tokens.insert(at + 1, TokenWithSpan { token: Token::make_word(EMPTY_LIST, Some('"')), span });
     }
