@@ -6,6 +6,7 @@ mod again;
 mod carry;
 mod conflicts;
 mod console;
+mod damage;
 mod family_conflicts;
 mod features;
 mod levels;

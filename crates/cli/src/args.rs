@@ -2,6 +2,7 @@
 
 mod addresses;
 mod cert;
+mod damage;
 mod debug;
 mod import;
 mod key;
@@ -24,6 +25,7 @@ use meridian_workload::tpcc;
 use crate::sim::SimOptions;
 use addresses::{Ports, node_address};
 use cert::CertArgs;
+use damage::DamageArgs;
 use debug::DebugCommand;
 use import::ImportArgs;
 use key::{KeyArgs, KeyCommand};
@@ -411,6 +413,8 @@ impl From<HostArgs> for Target {
 pub(crate) enum UpgradeCommand {
     /// Say whether the next node may be renewed with this binary, and what keeps the cluster's version from rising.
     Check(HostArgs),
+    /// Find what releases up to 0.5 have damaged, and print a script that mends it: status 1 with findings, 2 if a part could not be checked. Changes nothing.
+    Damage(DamageArgs),
 }
 
 #[derive(Subcommand, Debug)]

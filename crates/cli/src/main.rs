@@ -64,6 +64,7 @@ fn main() -> ExitCode {
             | Command::Node(_)
             | Command::Standby(_)
             | Command::Init(_)
+            | Command::Upgrade(UpgradeCommand::Damage(_))
             | Command::Completion(_)
             | Command::Man(_)
             | Command::Version
@@ -109,6 +110,7 @@ fn main() -> ExitCode {
     let result = match command {
         Command::Check(args) => return proof::check(&args),
         Command::Workload(args) => return main.block_on(workload::workload(args.step)),
+        Command::Upgrade(UpgradeCommand::Damage(args)) => return main.block_on(args.run()),
         Command::Import(args) => {
             let (ends, step) = args.step();
             let done = main.block_on(meridian_import::run(ends, step));
@@ -223,7 +225,10 @@ async fn run(command: Command, runtimes: &Runtimes) -> Result<(), ServerError> {
         Command::Sim(_) | Command::Completion(_) | Command::Man(_) | Command::Cert(_) => {
             unreachable!("they need no runtime, and were run without")
         }
-        Command::Check(_) | Command::Workload(_) | Command::Import(_) => {
+        Command::Check(_)
+        | Command::Workload(_)
+        | Command::Import(_)
+        | Command::Upgrade(UpgradeCommand::Damage(_)) => {
             unreachable!("they end with a status of their own")
         }
         Command::Version => {

@@ -35,10 +35,14 @@ pub(crate) fn of_source(text: &str) -> Result<Target> {
     Ok(with_stored_password(source))
 }
 
-pub(crate) fn of_target(text: &str, source_database: &str) -> Result<Target> {
+pub(crate) fn of_cluster(flag: &'static str, text: &str) -> Result<Target> {
     let own = [("user", "root"), ("dbname", DEFAULT_DATABASE)];
     let own = own.into_iter().map(|(name, value)| (name.to_owned(), value.to_owned()));
-    let mut target = with_stored_password(parse("--to", text, own.chain(environment()).collect())?);
+    Ok(with_stored_password(parse(flag, text, own.chain(environment()).collect())?))
+}
+
+pub(crate) fn of_target(text: &str, source_database: &str) -> Result<Target> {
+    let mut target = of_cluster("--to", text)?;
     if target.database == DEFAULT_DATABASE {
         source_database.clone_into(&mut target.database);
     }

@@ -18,7 +18,7 @@ pub enum ImportError {
     /// A server can't be reached, or refuses a statement.
     #[error("the {side}: {error}")]
     Server {
-        /// `source` or `target`
+        /// `source`, `target` or `cluster`
         side: &'static str,
         /// Its answer.
         error: PublisherError,

@@ -8,11 +8,14 @@
 //! **P-1. `finish` succeeds only if both sides have equal rows, definitions, roles and settings**, but for what its
 //! user has accepted, and the source was not written meanwhile. Each step can be repeated after a kill, because all of
 //! the import's state is in the target (see `link` and `record`).
+//!
+//! `damage` is another client of a cluster, which shares the connection strings: `meridian upgrade damage`.
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 
 mod check;
 mod compare;
 mod conninfo;
+mod damage;
 mod database;
 mod definitions;
 mod error;
@@ -42,6 +45,7 @@ mod undumped;
 mod views;
 mod witness;
 
+pub use damage::{Damage, find_damage};
 pub use error::ImportError;
 
 use crate::error::Result;

@@ -32,7 +32,7 @@ impl Check<'_> {
         let message = format!("column \"{column}\" of table \"{}\" has a value of another type", table.name);
         // A write encodes the key from the converted value, so it misses a row that is stored under another key.
         let remedy = if ordinals.contains(&ordinal) {
-            "UPDATE and DELETE cannot reach this row. Copy all rows aside, TRUNCATE the table, and insert them again."
+            "UPDATE and DELETE cannot reach this row. `meridian upgrade damage` prints the statements that mend it."
         } else {
             "An UPDATE that assigns the column to itself converts the value. Then REINDEX the table."
         };

@@ -1,0 +1,264 @@
+//! `meridian upgrade damage`: finds what releases up to 0.5 have stored wrongly, and prints a script that mends it.
+//!
+//! ```text
+//!   each database    definitions -> each table: check_table, its rules -> rules of partitioned tables -> foreign keys
+//! ```
+//! The command is a client whose transactions are read-only. The server builds the statements from its catalog, so it
+//! quotes all names. It also scans and counts the rows, so the command's memory does not grow with them.
+
+mod report;
+mod session;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::pin::Pin;
+
+pub use report::Damage;
+
+use crate::conninfo;
+use crate::error::{ImportError, Result};
+use crate::sql::literal;
+use report::Report;
+use session::{Refusal, Session};
+
+const MISTYPED: &str = "XX001";
+const DISAGREES: &str = "XX002";
+
+/// A damaged table is read without its indexes.
+const WITHOUT_INDEXES: &str = "SET LOCAL enable_indexscan = off; SET LOCAL enable_indexonlyscan = off; SET LOCAL enable_bitmapscan = off;\n";
+
+/// The rows that a rule compares.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Scope {
+    /// Each row by itself.
+    Row,
+    /// The rows of a unique index. The rule holds if `check_table` passes.
+    Index,
+    /// All rows of a table, or of its partitions.
+    Table,
+    /// The rows of two tables.
+    Reference,
+}
+
+/// A constraint, or something else that each row must obey. `rules.sql` lists them.
+struct Rule {
+    /// The table's oid.
+    table: String,
+    /// The oid of the table that a foreign key refers to.
+    parent: String,
+    scope: Scope,
+    name: String,
+    /// The table as FROM names it.
+    source: String,
+    /// Continues the words "rows that".
+    what: String,
+    /// True for a row that breaks the rule.
+    condition: String,
+    mend: String,
+}
+
+impl Rule {
+    fn of([table, parent, scope, name, source, what, condition, mend]: [String; 8]) -> Rule {
+        let scope = match scope.as_str() {
+            "row" => Scope::Row,
+            "index" => Scope::Index,
+            "table" => Scope::Table,
+            _ => Scope::Reference,
+        };
+        Rule { table, parent, scope, name, source, what, condition, mend }
+    }
+}
+
+/// Examines all databases of the cluster at `url`. Prints the script to standard output, and progress to standard error.
+///
+/// # Errors
+/// The cluster can't be reached, or the role is no superuser.
+pub fn find_damage(url: String) -> Pin<Box<dyn Future<Output = Result<Damage>>>> {
+    Box::pin(async move {
+        let mut address = conninfo::of_cluster("--url", &url)?;
+        let mut first = Session::open(&address).await?;
+        if first.list::<1>("SHOW is_superuser").await? != [["on"]] {
+            return Err(ImportError::Usage { flag: "--url", detail: "the role must be a superuser".into() });
+        }
+        if first.list::<1>("SHOW CLUSTER SETTING version").await? == [["5"]] {
+            eprintln!(
+                "meridian: run this again at cluster version 6, which corrects functions that indexes use"
+            );
+        }
+        let mut report = Report::default();
+        for [database] in first.list::<1>("SELECT datname FROM pg_database ORDER BY 1").await? {
+            report.enter(&database);
+            address.database = database;
+            let surveyed = match Session::open(&address).await {
+                Ok(session) => Survey { session, report: &mut report }.database().await,
+                Err(error) => Err(error),
+            };
+            if let Err(error) = surveyed {
+                report.unchecked("the rest of this database", &error.to_string());
+            }
+        }
+        Ok(report.end())
+    })
+}
+
+/// The examination of one database.
+struct Survey<'a> {
+    session: Session,
+    report: &'a mut Report,
+}
+
+impl Survey<'_> {
+    async fn database(&mut self) -> Result<()> {
+        self.report.progress("definitions");
+        let definitions = self.session.list::<3>(include_str!("definitions.sql")).await?;
+        // An invalid definition fails the statements that mend rows, and invalid rows fail a new definition.
+        for [finding, mend, _] in definitions.iter().filter(|row| row[2] == "t") {
+            self.report.finding(finding, mend);
+        }
+        self.rows().await?;
+        for [finding, mend, _] in definitions.iter().filter(|row| row[2] != "t") {
+            self.report.finding(finding, mend);
+        }
+        Ok(())
+    }
+
+    async fn rows(&mut self) -> Result<()> {
+        let tables = self.session.list::<2>(include_str!("tables.sql")).await?;
+        let rules: Vec<Rule> =
+            self.session.list::<8>(include_str!("rules.sql")).await?.into_iter().map(Rule::of).collect();
+        let references: Vec<&Rule> = rules.iter().filter(|rule| rule.scope == Scope::Reference).collect();
+        let mut by_table: BTreeMap<&str, Vec<&Rule>> = BTreeMap::new();
+        for rule in rules.iter().filter(|rule| rule.scope != Scope::Reference) {
+            by_table.entry(rule.table.as_str()).or_default().push(rule);
+        }
+        let mut unsound: BTreeSet<String> = BTreeSet::new();
+        for (at, [oid, name]) in tables.iter().enumerate() {
+            self.report.progress(&format!("table {} of {}, {name}", at + 1, tables.len()));
+            let own = by_table.remove(oid.as_str()).unwrap_or_default();
+            if !self.table(oid, name, &own, &references).await? {
+                unsound.insert(oid.clone());
+                let ancestors = format!("SELECT relid::oid FROM pg_partition_ancestors({oid})");
+                unsound.extend(self.session.list::<1>(&ancestors).await?.into_iter().flatten());
+            }
+        }
+        for rule in by_table.into_values().flatten().chain(references) {
+            // A lookup in a damaged table can miss a row, and the script would then remove its sound children.
+            if unsound.contains(&rule.table) || unsound.contains(&rule.parent) {
+                self.report.unchecked(&rows_of(rule), "a table must be mended first");
+            } else {
+                self.report.progress(&rows_of(rule));
+                self.rule(rule, "").await?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns `true` if the table passes `check_table`.
+    async fn table(&mut self, oid: &str, name: &str, rules: &[&Rule], references: &[&Rule]) -> Result<bool> {
+        self.session
+            .list::<1>(&format!("SELECT set_config('damage.relation', {}, false)", literal(name)))
+            .await?;
+        let [state, text, mend] = self.session.row::<3>(include_str!("check.sql")).await?;
+        match state.as_str() {
+            "" => self.sound_table(rules).await?,
+            DISAGREES => {
+                self.damaged_table(rules).await?;
+                let warning = "If rows are lost, this destroys the evidence: compare with a backup first.";
+                self.report.finding(&format!("{name}: {text}\n{warning}"), &mend);
+            }
+            MISTYPED => {
+                let children: Vec<&Rule> =
+                    references.iter().copied().filter(|rule| rule.parent == oid).collect();
+                self.mistyped_table(&format!("{name}: {text}"), rules, &children).await?;
+            }
+            _ => self.report.unchecked(name, &text),
+        }
+        Ok(state.is_empty())
+    }
+
+    async fn sound_table(&mut self, rules: &[&Rule]) -> Result<()> {
+        // One scan usually clears all rules of single rows.
+        let of_rows: Vec<&Rule> = rules.iter().copied().filter(|rule| rule.scope == Scope::Row).collect();
+        let mut are_obeyed = true;
+        if let Some(first) = of_rows.first() {
+            let any: Vec<String> = of_rows.iter().map(|rule| format!("({})", rule.condition)).collect();
+            let sql = format!("SELECT count(*) FROM {} WHERE {}", first.source, any.join(" OR "));
+            are_obeyed = matches!(self.session.count(&sql).await?, Ok(0));
+        }
+        for rule in rules {
+            if rule.scope == Scope::Table || (rule.scope == Scope::Row && !are_obeyed) {
+                self.rule(rule, "").await?;
+            }
+        }
+        Ok(())
+    }
+
+    /// The script must remove invalid and duplicate rows before it rebuilds the table's indexes.
+    async fn damaged_table(&mut self, rules: &[&Rule]) -> Result<()> {
+        for rule in rules {
+            self.rule(rule, WITHOUT_INDEXES).await?;
+        }
+        Ok(())
+    }
+
+    /// A rewrite converts the values and keys. If some rows would fail it, the table is filled again without them.
+    async fn mistyped_table(&mut self, finding: &str, rules: &[&Rule], children: &[&Rule]) -> Result<()> {
+        let [
+            read_rows,
+            read_keys,
+            count_twins,
+            rewrite,
+            sift_values,
+            sift_keys,
+            sift_twins,
+            refill,
+            add_keys,
+        ] = self.session.row::<9>(include_str!("remedies.sql")).await?;
+        let sift = if self.is_readable(&read_rows).await? {
+            // DELETE goes by the converted key, so it would remove the wrong one of two rows that share it.
+            if matches!(self.session.count(&format!("{WITHOUT_INDEXES}{count_twins}")).await?, Ok(0)) {
+                self.damaged_table(rules).await?;
+                self.report.finding(finding, &format!("BEGIN;\n{rewrite}\nCOMMIT;"));
+                return Ok(());
+            }
+            sift_twins
+        } else if self.is_readable(&read_keys).await? {
+            sift_values
+        } else {
+            sift_keys
+        };
+        let finding = format!(
+            "{finding}\nRows that are unreadable or repeat a key must be set aside, with their children."
+        );
+        if sift.is_empty() {
+            self.report.finding(&finding, "");
+            return Ok(());
+        }
+        let orphans: Vec<String> = children.iter().map(|rule| format!("{}\n", rule.mend)).collect();
+        let mend = format!("{WITHOUT_INDEXES}{sift}\n{refill}\n{}{add_keys}", orphans.concat());
+        self.report.finding_in_rows(&finding, mend.trim_end());
+        Ok(())
+    }
+
+    /// Any other failure than damage is left to the rewrite, which loses no row.
+    async fn is_readable(&mut self, sql: &str) -> Result<bool> {
+        let counted = self.session.count(&format!("{WITHOUT_INDEXES}{sql}")).await?;
+        Ok(!counted.is_err_and(|refusal| refusal.state == MISTYPED))
+    }
+
+    /// Counts the rows that break a rule, after the statements in `settings`.
+    async fn rule(&mut self, rule: &Rule, settings: &str) -> Result<()> {
+        let sql = format!("{settings}SELECT count(*) FROM {} WHERE {}", rule.source, rule.condition);
+        match self.session.count(&sql).await? {
+            Ok(0) => {}
+            Ok(count) => self
+                .report
+                .finding_in_rows(&format!("{}: {count}", rows_of(rule)), &format!("{settings}{}", rule.mend)),
+            Err(Refusal { message, .. }) => self.report.unchecked(&rows_of(rule), &message),
+        }
+        Ok(())
+    }
+}
+
+fn rows_of(rule: &Rule) -> String {
+    format!("rows of {} that {}", rule.name, rule.what)
+}

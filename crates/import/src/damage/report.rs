@@ -1,0 +1,89 @@
+//! Prints the findings as a script for psql.
+
+/// Comes before the first statement that changes rows in a database.
+const SET_ASIDE: &str = "CREATE SCHEMA IF NOT EXISTS set_aside;\n\
+    CREATE TABLE IF NOT EXISTS set_aside.rows (relation text, reason text, content jsonb);";
+
+/// The outcome of [`find_damage`](super::find_damage).
+#[derive(Clone, Copy, Default, Debug)]
+pub struct Damage {
+    /// The number of printed findings.
+    pub findings: usize,
+    /// The number of tables, rules and databases that could not be examined.
+    pub unchecked: usize,
+}
+
+#[derive(Default)]
+pub(super) struct Report {
+    damage: Damage,
+    database: String,
+    /// The script has connected to `database`.
+    is_connected: bool,
+    /// The script has created `set_aside.rows` there.
+    has_set_aside: bool,
+}
+
+impl Report {
+    pub(super) fn enter(&mut self, database: &str) {
+        *self = Report { damage: self.damage, database: database.to_owned(), ..Report::default() };
+    }
+
+    pub(super) fn progress(&self, step: &str) {
+        eprintln!("{}", format!("{}: {step}", self.database).replace(char::is_control, " "));
+    }
+
+    /// `mend` is empty if no statement is known.
+    pub(super) fn finding(&mut self, finding: &str, mend: &str) {
+        self.damage.findings += 1;
+        self.connect();
+        let mend = if mend.is_empty() { "-- No statement can do that for you." } else { mend };
+        println!("{}{mend}\n", comment(finding));
+    }
+
+    /// `mend` changes rows. It runs without triggers and referential actions, so that it changes no others.
+    pub(super) fn finding_in_rows(&mut self, finding: &str, mend: &str) {
+        self.connect();
+        if !std::mem::replace(&mut self.has_set_aside, true) {
+            println!("{SET_ASIDE}\n");
+        }
+        self.finding(
+            finding,
+            &format!("BEGIN;\nSET LOCAL session_replication_role = replica;\n{mend}\nCOMMIT;"),
+        );
+    }
+
+    pub(super) fn unchecked(&mut self, what: &str, reason: &str) {
+        self.damage.unchecked += 1;
+        println!("{}", comment(&format!("Not checked in {}: {what}: {reason}", self.database)));
+    }
+
+    pub(super) fn end(self) -> Damage {
+        eprintln!("findings: {}, not checked: {}", self.damage.findings, self.damage.unchecked);
+        self.damage
+    }
+
+    fn connect(&mut self) {
+        if !std::mem::replace(&mut self.is_connected, true) {
+            println!("\\connect -reuse-previous=on postgresql:///{}", percent_encoded(&self.database));
+            println!("SET client_encoding = 'UTF8'; SET standard_conforming_strings = on;\n");
+        }
+    }
+}
+
+/// A line break in a name or a value must not end the comment.
+fn comment(text: &str) -> String {
+    let lines: Vec<String> = text
+        .split(['\n', '\r'])
+        .map(|line| format!("-- {}\n", line.replace(char::is_control, " ")))
+        .collect();
+    lines.concat()
+}
+
+/// A URL is the only argument of `\connect` that can hold every name.
+fn percent_encoded(name: &str) -> String {
+    let encode = |byte: u8| match byte {
+        b'0'..=b'9' | b'a'..=b'z' | b'A'..=b'Z' | b'_' => char::from(byte).to_string(),
+        _ => format!("%{byte:02X}"),
+    };
+    name.bytes().map(encode).collect::<Vec<String>>().concat()
+}

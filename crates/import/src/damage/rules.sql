@@ -1,0 +1,121 @@
+-- The rules that rows must obey. The columns are the fields of `Rule`.
+WITH rel AS (
+    SELECT oid, relkind, relispartition, oid::regclass::text AS name,
+        CASE relkind WHEN 'r' THEN 'ONLY ' ELSE '' END || oid::regclass::text AS source
+    FROM pg_class WHERE relkind IN ('r', 'p') AND oid >= 16384 AND relpersistence <> 't'
+), col AS (
+    SELECT rel.oid, rel.relkind, rel.name, rel.source, a.attnum, a.attname, a.attnotnull, a.attgenerated, a.atttypid,
+        a.atttypmod, format_type(a.atttypid, a.atttypmod) AS type
+    FROM rel JOIN pg_attribute a ON a.attrelid = rel.oid AND a.attnum > 0 AND NOT a.attisdropped
+), index_part AS (
+    SELECT i.indexrelid, n, format('(%s)', pg_get_indexdef(i.indexrelid, n, false))
+        || coalesce(' COLLATE ' || nullif(nullif(i.indcollation[n - 1], 0), 100)::regcollation::text, '') AS expr
+    FROM rel JOIN pg_index i ON i.indrelid = rel.oid AND (i.indisunique OR i.indisexclusion) AND i.indisvalid,
+        generate_series(1, i.indnkeyatts::int) n
+), op AS (
+    SELECT oid, format('OPERATOR(%s.%s)', oprnamespace::regnamespace, oprname) AS name FROM pg_operator
+), rule (oid, parent, scope, what, condition, mend) AS (
+    -- The planner answers IS NULL from the definition.
+    SELECT col.oid, 0::oid, 'row', format('have NULL in the NOT NULL column %I', attname),
+        format('pg_catalog.num_nulls(%I) > 0', attname), NULL::text
+    FROM col JOIN pg_type t ON t.oid = atttypid
+    WHERE relkind = 'r' AND (attnotnull OR t.typnotnull)
+        AND NOT EXISTS (SELECT FROM pg_constraint k WHERE k.conrelid = col.oid AND k.contype = 'n'
+            AND NOT k.convalidated AND k.conkey[1] = attnum)
+    UNION ALL
+    SELECT col.oid, 0, 'row', format('have a value in %I that its type %s forbids', attname, type),
+        -- The general test looks its type up for each row, so the common types have their own.
+        CASE WHEN atttypid IN ('varchar'::regtype, 'bpchar'::regtype)
+                THEN format('pg_catalog.char_length(%I) > %s', attname, atttypmod - 4)
+            WHEN atttypid = 'numeric'::regtype THEN format('pg_catalog.abs(%I) >= 1e%s AND %1$I <> ''NaN''', attname,
+                ((atttypmod - 4) >> 16) - ((((atttypmod - 4) & 2047) # 1024) - 1024))
+            ELSE format('NOT pg_catalog.pg_input_is_valid(%I::text, %L)', attname, type) END, NULL
+    FROM col JOIN pg_type t ON t.oid = atttypid LEFT JOIN pg_type e ON e.oid = t.typelem
+    WHERE relkind = 'r' AND (t.typtype = 'd' OR e.typtype = 'd' OR atttypmod >= 0 AND t.typcategory IN ('S', 'N', 'V', 'A'))
+        AND NOT EXISTS (SELECT FROM pg_constraint k WHERE NOT k.convalidated AND k.contypid <> 0
+            AND k.contypid IN (t.oid, t.typbasetype, e.oid))
+    UNION ALL
+    SELECT oid, 0, 'row', format('have more digits in %I than %s allows', attname, type), condition,
+        format('UPDATE %s SET %I = %s WHERE %s;', source, attname, rounded, condition)
+    FROM col, format('pg_catalog.round(%I, %s)', attname, (((atttypmod - 4) & 2047) # 1024) - 1024) rounded,
+        format('%I <> %s', attname, rounded) condition
+    WHERE relkind = 'r' AND atttypid = 'numeric'::regtype AND atttypmod >= 0 AND attgenerated = ''
+    UNION ALL
+    -- A column that reads settings can't be compared in this session.
+    SELECT col.oid, 0, 'row', format('have an outdated value in the generated column %I', attname), condition,
+        format('UPDATE %s SET %I = DEFAULT WHERE %s;', source, attname, condition)
+    FROM col JOIN pg_attrdef e ON e.adrelid = col.oid AND e.adnum = attnum,
+        format('%I::text IS DISTINCT FROM (%s)::%s::text', attname, pg_get_expr(e.adbin, e.adrelid), type) condition
+    WHERE relkind = 'r' AND attgenerated = 's' AND (name, attname::text) NOT IN (
+        SELECT s.relation, s.name FROM meridian.stored_expressions() s WHERE s.kind = 'column')
+    UNION ALL
+    SELECT rel.oid, 0, 'row', format('violate the check %I', k.conname),
+        format('(%s) IS FALSE', pg_get_expr(k.conbin, k.conrelid)), NULL
+    FROM rel JOIN pg_constraint k ON k.conrelid = rel.oid AND k.contype = 'c' AND k.convalidated
+    -- A partition may lack its parent's check.
+    WHERE relkind = 'r' OR EXISTS (SELECT FROM pg_inherits h WHERE h.inhparent = rel.oid
+        AND NOT EXISTS (SELECT FROM pg_constraint own WHERE own.conrelid = h.inhrelid AND own.conname = k.conname))
+    UNION ALL
+    SELECT rel.oid, 0, 'row', 'belong to another partition', condition,
+        format(E'WITH gone AS (DELETE FROM %s WHERE %s RETURNING *),\n'
+            'saved AS (INSERT INTO set_aside.rows SELECT %L, ''moved'', pg_catalog.to_jsonb(gone.*) FROM gone)\n'
+            'INSERT INTO %s (%s) OVERRIDING SYSTEM VALUE SELECT %5$s FROM gone%s;',
+            source, condition, name, pg_partition_root(rel.oid),
+            (SELECT string_agg(quote_ident(attname), ', ' ORDER BY attnum) FROM pg_attribute
+             WHERE attrelid = rel.oid AND attnum > 0 AND NOT attisdropped AND attgenerated = ''),
+            CASE WHEN NOT EXISTS (SELECT FROM pg_index i WHERE i.indrelid = rel.oid AND NOT i.indimmediate)
+                THEN ' ON CONFLICT DO NOTHING' END)
+    FROM rel, pg_get_partition_constraintdef(rel.oid) bound, format('(%s) IS FALSE', bound) condition
+    WHERE relkind = 'r' AND bound IS NOT NULL
+    UNION ALL
+    SELECT col.oid, 0, CASE relkind WHEN 'r' THEN 'row' ELSE 'table' END,
+        format('have a value in %I that the sequence %s will give again', attname, s.seqrelid::regclass), condition,
+        format('SELECT pg_catalog.setval(%L, pg_catalog.max(%I)) FROM %s WHERE %s;', s.seqrelid::regclass, attname,
+            source, condition)
+    FROM col JOIN pg_depend d ON d.classid = 'pg_class'::regclass AND d.refobjid = col.oid AND d.refobjsubid = attnum
+        JOIN pg_sequence s ON s.seqrelid = d.objid AND s.seqincrement = 1 AND NOT s.seqcycle,
+        -- The values of a bit-reversed sequence cover its whole range, and say nothing of its counter.
+        format('%I >= (SELECT last_value::numeric + is_called::int FROM %s) AND (SELECT pg_catalog.max(%1$I) FROM %3$s) < %4$s',
+            attname, s.seqrelid::regclass, source, s.seqmax / 4) condition
+    WHERE atttypid IN ('int2'::regtype, 'int4'::regtype, 'int8'::regtype)
+    UNION ALL
+    -- An index that agrees with its table proves uniqueness, unless it is deferrable or partitioned.
+    SELECT rel.oid, 0, CASE WHEN relkind = 'r' AND i.indimmediate THEN 'index' ELSE 'table' END,
+        format('repeat a key of the unique index %s', i.indexrelid::regclass),
+        format('(tableoid, ctid) IN (SELECT t, c FROM (SELECT tableoid, ctid, pg_catalog.row_number() '
+            'OVER (PARTITION BY %s ORDER BY tableoid, ctid) FROM %s WHERE %s) numbered (t, c, n) WHERE n > 1)', keys, source,
+            concat_ws(' AND ', coalesce('(' || pg_get_expr(i.indpred, i.indrelid) || ')', 'true'),
+                CASE WHEN NOT i.indnullsnotdistinct THEN format('pg_catalog.num_nulls(%s) = 0', keys) END)), NULL
+    FROM rel JOIN pg_index i ON i.indrelid = rel.oid AND i.indisunique AND NOT i.indisexclusion
+        JOIN (SELECT indexrelid, string_agg(expr, ', ' ORDER BY n) AS keys FROM index_part GROUP BY 1) p USING (indexrelid)
+    UNION ALL
+    -- Places are compared as texts, so that the planner joins by the constraint's equalities.
+    SELECT rel.oid, 0, 'table', format('conflict with another row under the exclusion constraint %I', k.conname),
+        format('ctid IN (SELECT b.ctid FROM (%s) a JOIN (%1$s) b ON %s AND a.ctid::text < b.ctid::text)',
+            format('SELECT ctid, %s FROM %s WHERE %s', string_agg(format('%s AS k%s', p.expr, n), ', ' ORDER BY n), source,
+                coalesce(min(pg_get_expr(i.indpred, i.indrelid)), 'true')),
+            string_agg(format('a.k%s %s b.k%1$s', n, op.name), ' AND ' ORDER BY n)), NULL
+    FROM rel JOIN pg_constraint k ON k.conrelid = rel.oid AND k.condeferrable AND k.conexclop IS NOT NULL
+        JOIN pg_index i ON i.indexrelid = k.conindid JOIN index_part p ON p.indexrelid = k.conindid
+        JOIN op ON op.oid = k.conexclop[n]
+    WHERE relkind = 'r'
+    GROUP BY rel.oid, source, k.conname
+    UNION ALL
+    SELECT rel.oid, parent.oid, 'reference', format('have no parent in %s under the foreign key %I', parent.name, k.conname),
+        format('pg_catalog.num_nulls(%s) = 0 AND NOT EXISTS (SELECT FROM %s "its parent" WHERE %s)',
+            string_agg(quote_ident(own.attname), ', ' ORDER BY n), parent.source,
+            string_agg(format('"its parent".%I %s %s.%I', its.attname, op.name, rel.name, own.attname), ' AND ' ORDER BY n)),
+        NULL
+    FROM rel JOIN pg_constraint k ON k.conrelid = rel.oid AND k.contype = 'f' AND k.convalidated AND k.conparentid = 0
+        JOIN rel parent ON parent.oid = k.confrelid CROSS JOIN generate_subscripts(k.conkey, 1) n
+        JOIN col own ON own.oid = rel.oid AND own.attnum = k.conkey[n]
+        JOIN col its ON its.oid = parent.oid AND its.attnum = k.confkey[n]
+        JOIN op ON op.oid = k.conpfeqop[n]
+    GROUP BY rel.oid, rel.name, parent.oid, parent.name, parent.source, k.conname
+)
+SELECT rel.oid, parent, scope, name, source, what, condition,
+    coalesce(mend, format(E'WITH gone AS (DELETE FROM %s WHERE %s RETURNING *)\n'
+        'INSERT INTO set_aside.rows SELECT %L, %L, pg_catalog.to_jsonb(gone.*) FROM gone;', source, condition, name, what))
+FROM rule JOIN rel USING (oid)
+-- Invalid rows go first, because they fail an update.
+ORDER BY name, mend IS NOT NULL, what

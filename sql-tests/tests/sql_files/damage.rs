@@ -1,0 +1,48 @@
+//! `meridian upgrade damage` and its script. The drill `damaged` has the damage that only release 0.5 can store.
+
+use std::process::Command;
+
+use meridian_sql_tests::{Cluster, ClusterKind, connect, meridian_binary};
+
+/// The command's status and its script.
+fn survey(url: &str) -> (Option<i32>, String) {
+    let output = Command::new(meridian_binary()).args(["upgrade", "damage", "--url", url]).output().unwrap();
+    eprintln!("{}", String::from_utf8_lossy(&output.stderr));
+    (output.status.code(), String::from_utf8(output.stdout).unwrap())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_script_mends_each_finding_in_another_database() {
+    let cluster = Cluster::start(ClusterKind::Demo, "damage").await;
+    let url = cluster.url(0);
+    assert_eq!(survey(&url), (Some(0), String::new()));
+    connect(&url).await.unwrap().batch_execute("CREATE DATABASE \"old one\"").await.unwrap();
+    let client = connect(&url.replace("defaultdb", "'old one'")).await.unwrap();
+    client.batch_execute(include_str!("damage.sql")).await.unwrap();
+    client.batch_execute("ALTER TYPE step ADD VALUE '1'").await.unwrap();
+
+    let (status, script) = survey(&url);
+    assert_eq!(status, Some(1), "{script}");
+    for finding in [
+        "index \"shares\" does not agree",
+        "repeat a key of the unique index \"A b\".shares: 1",
+        "violate the check enough: 1",
+        "outdated value in the generated column part: 2",
+        "the sequence public.parent_id_seq will give again: 2",
+        "have no parent in public.parent under the foreign key child_parent_fkey: 1",
+    ] {
+        assert!(script.contains(finding), "{finding} is not in {script}");
+    }
+    assert_eq!(survey(&url), (status, script.clone()), "the command has changed something");
+
+    let statements = script.strip_prefix("\\connect -reuse-previous=on postgresql:///old%20one\n").unwrap();
+    for mend in statements.split_terminator("\n\n") {
+        client.batch_execute(mend).await.unwrap();
+    }
+    assert_eq!(survey(&url), (Some(0), String::new()));
+    let aside = "SELECT string_agg(content::text, ' ' ORDER BY content::text) FROM set_aside.rows";
+    assert_eq!(
+        client.query_one(aside, &[]).await.unwrap().get::<_, String>(0),
+        r#"{"id": 1, "parent": 1} {"id": 3, "parent": 9} {"n": 1, "id": 1, "part": 1} {"the n": 3}"#
+    );
+}

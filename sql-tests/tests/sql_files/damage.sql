@@ -1,0 +1,19 @@
+-- Breaks rules in the ways that this release still allows: by a function that is not immutable, and as a replica.
+CREATE SCHEMA "A b";
+CREATE TYPE step AS ENUM ('0');
+CREATE FUNCTION share(int) RETURNS int IMMUTABLE LANGUAGE plpgsql
+    AS 'BEGIN RETURN $1 / cardinality(enum_range(NULL::public.step)); END';
+CREATE TABLE "A b"."it's
+""odd"" %s" ("the n" int PRIMARY KEY);
+CREATE UNIQUE INDEX shares ON "A b"."it's
+""odd"" %s" (share("the n"));
+INSERT INTO "A b"."it's
+""odd"" %s" VALUES (2), (3), (4);
+CREATE TABLE parent (id serial PRIMARY KEY, n int CONSTRAINT enough CHECK (share(n) > 0),
+    part int GENERATED ALWAYS AS (share(id)) STORED);
+CREATE TABLE child (id int PRIMARY KEY, parent int REFERENCES parent ON DELETE CASCADE);
+INSERT INTO parent VALUES (1, 1), (2, 8);
+INSERT INTO child VALUES (1, 1), (2, 2);
+SET session_replication_role = replica;
+INSERT INTO child VALUES (3, 9);
+RESET session_replication_role;
