@@ -164,4 +164,11 @@ async fn endless_computations_leave_others_alone_and_can_be_stopped() {
     for sql in [format!("SELECT 1 FROM t t0{joins}"), ["SELECT id FROM t"; 1900].join(" UNION ")] {
         assert_eq!(client.prepare(&sql).await.unwrap_err().code().unwrap().code(), "57014");
     }
+    // The parser searches the earlier tokens for each item. The timeout leaves the lexer time to finish.
+    client.batch_execute("SET statement_timeout = '2s'").await.unwrap();
+    for (start, item) in [("VALUES", "(t.*)"), ("SELECT", "t.*"), ("SELECT", "1 PRECEDING")] {
+        let sql = format!("{start} {}", vec![item; 150_000].join(", "));
+        let found = tokio::time::timeout(Duration::from_secs(30), ask(&client, &sql)).await;
+        assert_eq!(found.expect(item), "57014", "{item}");
+    }
 }

@@ -41,6 +41,7 @@ impl TimeClauses {
         let (mut at, mut places) = (0, Vec::new());
         while at < tokens.len() {
             if words(tokens, at, &["AS", "OF", "SYSTEM", "TIME"]) {
+                super::count_pass(tokens);
                 places.push((time::take_as_of(tokens, at)?, at));
             } else {
                 at += 1;
@@ -51,7 +52,10 @@ impl TimeClauses {
         }
         // In these, TABLE begins no query.
         let has_queries = !is_any(tokens, 0, &["BACKUP", "RESTORE", "SHOW", "CHECK"]) && !defines(tokens);
-        let extent = |at| if has_queries { extent_at(tokens, at) } else { None };
+        let extent = |at| {
+            super::count_pass(tokens);
+            if has_queries { extent_at(tokens, at) } else { None }
+        };
         Ok(TimeClauses {
             found: places.into_iter().map(|(clause, at)| (clause, extent(at))).collect(),
             ctes: (0..tokens.len()).filter_map(|at| cte_at(tokens, at)).collect(),

@@ -26,6 +26,7 @@ pub(super) fn take(
     let mut at = 0;
     while at < tokens.len() {
         if super::words(tokens, at, &["ON", "CONFLICT"]) {
+            super::count_pass(tokens);
             take_one(tokens, at, source, taken)?;
         }
         at += 1;

@@ -19,6 +19,7 @@ pub(super) fn replace(tokens: &mut [TokenWithSpan]) {
 
 /// `true` if a WHERE after these tokens belongs to an UPDATE or a DELETE.
 fn is_of_write(before: &[TokenWithSpan]) -> bool {
+    super::count_pass(before);
     let mut depth = 0;
     for t in before.iter().rev() {
         match &t.token {

@@ -24,6 +24,7 @@ pub(super) fn take(
         if !is_statement(tokens, at) {
             continue;
         }
+        super::count_pass(tokens);
         let end = find(tokens, at, &|t, at| t[at].token == Token::RParen).unwrap_or(tokens.len());
         let mut after = tokens.split_off(end);
         Merge { tokens: &mut *tokens, after: after.first(), source, overriding: &mut *overriding }

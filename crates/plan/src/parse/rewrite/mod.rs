@@ -129,6 +129,7 @@ fn at_token(tokens: &mut Vec<TokenWithSpan>, at: usize, clauses: &mut ExtraClaus
         Token::Word(word) if word.quote_style.is_none() => word,
         _ => return,
     };
+    count_pass(tokens);
     match word.keyword {
         Keyword::ARRAY => expressions::bracket_array(tokens, at),
         Keyword::AS => from::name_definitions(tokens, at),
@@ -155,6 +156,12 @@ fn at_token(tokens: &mut Vec<TokenWithSpan>, at: usize, clauses: &mut ExtraClaus
         _ if word.value.eq_ignore_ascii_case("normalize") => expressions::quote_form(tokens, at),
         _ => {}
     }
+}
+
+/// Counts a search or a move that may cover all tokens. A long list can ask for one at each item, and a timeout or a
+/// cancellation must end that.
+fn count_pass(tokens: &[TokenWithSpan]) {
+    meridian_datum::tick(tokens.len());
 }
 
 fn words(tokens: &[TokenWithSpan], at: usize, expected: &[&str]) -> bool {
@@ -195,6 +202,7 @@ fn name_end(tokens: &[TokenWithSpan], mut at: usize) -> Option<usize> {
 
 /// The index of the innermost parenthesis that is open before `at`.
 fn enclosing(tokens: &[TokenWithSpan], at: usize) -> Option<usize> {
+    count_pass(tokens);
     let mut depth = 0;
     tokens[..at].iter().rposition(|t| {
         depth += i32::from(t.token == Token::RParen) - i32::from(t.token == Token::LParen);
@@ -204,6 +212,7 @@ fn enclosing(tokens: &[TokenWithSpan], at: usize) -> Option<usize> {
 
 /// The index of the parenthesis that closes the one at `open`.
 fn closing(tokens: &[TokenWithSpan], open: usize) -> Option<usize> {
+    count_pass(tokens);
     let mut depth = 0;
     (open..tokens.len()).find(|at| {
         depth +=

@@ -146,6 +146,7 @@ impl Parts<'_> {
         }
         let span = self.tokens[from].span;
         let name = Token::make_word(&format!("{COLUMN_PART}{}", self.taken.len()), Some('"'));
+        super::count_pass(self.tokens);
         self.tokens.splice(from..end, [TokenWithSpan { token: name, span }]);
         self.taken.push(part);
         Ok(from + 1)

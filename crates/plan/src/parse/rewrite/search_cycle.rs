@@ -31,6 +31,7 @@ pub(super) fn expand(tokens: &mut Vec<TokenWithSpan>, source: &str) -> Result<()
         if tokens[at - 1].token != Token::RParen || !begins(&tokens[at..]) {
             continue;
         }
+        super::count_pass(tokens);
         let Some(query) = WithQuery::ending_before(tokens, at) else { continue };
         let mut cursor = Cursor::new(tokens, source);
         cursor.at = at;

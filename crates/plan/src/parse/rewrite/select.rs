@@ -59,6 +59,7 @@ pub(in crate::parse) fn select_into(tokens: &mut Vec<TokenWithSpan>) -> bool {
 pub(super) fn expand_table(tokens: &mut Vec<TokenWithSpan>) {
     for at in (0..tokens.len().saturating_sub(1)).rev() {
         if is_word(&tokens[at].token, "TABLE") && begins_query(tokens, at) {
+            super::count_pass(tokens);
             let span = tokens[at].span;
             let select = [Token::make_keyword("SELECT"), Token::Mul, Token::make_keyword("FROM")];
             tokens.splice(at..=at, select.map(|token| TokenWithSpan { token, span }));

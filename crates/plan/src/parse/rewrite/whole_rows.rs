@@ -4,7 +4,7 @@ use sqlparser::keywords::Keyword;
 use sqlparser::tokenizer::{Token, TokenWithSpan, Word};
 
 use super::markers::WHOLE_ROW;
-use super::{enclosing, has_at, is_at, words};
+use super::{count_pass, enclosing, has_at, is_at, words};
 use crate::parse::cursor::is_word;
 
 /// Replaces the star by a marker where `t.*` is an operand.
@@ -17,6 +17,9 @@ pub(super) fn mark(tokens: &mut [TokenWithSpan]) {
         let is_of_value = tokens[at].token == Token::Mul
             && tokens[at - 1].token == Token::Period
             && matches!(tokens[at - 2].token, Token::RParen | Token::RBracket | Token::Placeholder(_));
+        if is_star {
+            count_pass(tokens);
+        }
         if is_of_value
             || is_star
                 && (compares(tokens, at + 1)
@@ -37,9 +40,11 @@ pub(super) fn mark(tokens: &mut [TokenWithSpan]) {
 pub(super) fn unwrap_items(tokens: &mut Vec<TokenWithSpan>) {
     // A removal moves the star to the next index that the loop visits, so all pairs around it go.
     for star in (2..tokens.len()).rev() {
-        if has_at(tokens, star, &Token::Mul)
-            && has_at(tokens, star - 1, &Token::Period)
-            && has_at(tokens, star + 1, &Token::RParen)
+        if !has_at(tokens, star, &Token::Mul) || !has_at(tokens, star - 1, &Token::Period) {
+            continue;
+        }
+        count_pass(tokens);
+        if has_at(tokens, star + 1, &Token::RParen)
             && let Some(open) = value_start(tokens, star).and_then(|start| start.checked_sub(1))
             && has_at(tokens, open, &Token::LParen)
             && begins_item(tokens, open)
