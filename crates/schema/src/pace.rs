@@ -31,6 +31,11 @@ const REST_MAX: Duration = Duration::from_millis(200);
 /// Pages between two looks at how busy the node is: some ten milliseconds of work.
 const PAGES_PER_REST: usize = 8;
 
+/// A lane of a job keeps about so many threads busy.
+const THREADS_PER_LANE: usize = 4;
+/// More lanes would fill a peer's queue with their files, ahead of the commits.
+const LANES_MAX: usize = 4;
+
 /// What an activation is expected to need until one has been seen: two commits and two rounds of messages.
 const NEEDED_AT_FIRST: Duration = Duration::from_millis(20);
 /// An activation is announced half as far again as the last ones needed, and at least this far: what comes too late has to be
@@ -144,6 +149,13 @@ impl Pace {
     /// Outside of a runtime, where jobs have no threads of their own.
     pub fn threads(&self) -> Handle {
         self.0.threads.clone().unwrap_or_else(Handle::current)
+    }
+
+    /// The factor by which a job multiplies its readers, writes or tasks here, so that it uses a large machine. It is 1
+    /// under a throttle, because each lane rests by itself.
+    pub(crate) fn lanes(&self) -> usize {
+        let threads = self.0.threads.as_ref().filter(|_| !self.is_throttled());
+        threads.map_or(1, |threads| (threads.metrics().num_workers() / THREADS_PER_LANE).clamp(1, LANES_MAX))
     }
 
     /// Sets the rest.
@@ -307,6 +319,19 @@ mod tests {
             before = pace.ahead();
         }
         assert_eq!(pace.ahead(), AHEAD_MIN, "quick ones bring it down, to the least");
+    }
+
+    #[test]
+    fn lanes_follow_the_threads_of_jobs_unless_those_are_throttled() {
+        assert_eq!(Pace::default().lanes(), 1);
+        for (threads, lanes) in [(2, 1), (8, 2), (16, 4), (24, 4)] {
+            let runtime =
+                tokio::runtime::Builder::new_multi_thread().worker_threads(threads).build().unwrap();
+            let pace = Pace::on(Some(runtime.handle().clone()));
+            assert_eq!(pace.lanes(), lanes);
+            pace.set(ms(1));
+            assert_eq!(pace.lanes(), 1);
+        }
     }
 
     #[test]

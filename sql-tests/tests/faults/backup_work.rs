@@ -11,7 +11,12 @@ const PATIENCE: Duration = Duration::from_secs(120);
 
 /// Three nodes with a table `t` of about 12 MB in four shards, and a location for backups.
 async fn start(name: &str) -> (Cluster, Client, String) {
-    let cluster = Cluster::start_with(name, &["--log", "warn,meridian_schema=info"]).await.without_limit();
+    start_with(name, &[]).await
+}
+
+async fn start_with(name: &str, flags: &[&str]) -> (Cluster, Client, String) {
+    let flags = [&["--log", "warn,meridian_schema=info"][..], flags].concat();
+    let cluster = Cluster::start_with(name, &flags).await.without_limit();
     let place = cluster.data().join("backups");
     std::fs::create_dir_all(&place).unwrap();
     let client = connect(&cluster.url(0)).await.unwrap();
@@ -96,6 +101,17 @@ async fn incremental_backups_agree_with_both_moments_through_loads_splits_merges
     assert_eq!(workers(&cluster, "restore"), 2);
     assert_eq!(digest(&client, "copy").await, digest(&client, "t").await);
     rows(&client, "SELECT meridian.check_table('copy')").await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn large_nodes_build_and_restore_all_rows_in_several_lanes() {
+    let (cluster, client, url) = start_with("backup-lanes", &["--cores", "32"]).await;
+    rows(&client, "CREATE UNIQUE INDEX ON t (n)").await;
+    rows(&client, &format!("BACKUP TABLE t INTO {url}")).await;
+    rows(&client, &format!("RESTORE TABLE t FROM {url} INTO copy")).await;
+    assert_eq!(workers(&cluster, "restore"), 2);
+    assert_eq!(digest(&client, "copy").await, digest(&client, "t").await);
+    rows(&client, "SELECT meridian.check_table('t'), meridian.check_table('copy')").await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

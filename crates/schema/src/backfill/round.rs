@@ -20,7 +20,7 @@ use crate::jobs::Directive;
 use crate::jobs::crew::Watch;
 use crate::{DdlServices, Pace};
 
-/// Tasks that read, encode and sort. Some of them wait for remote shards.
+/// Tasks that read, encode and sort, for each [lane](Pace::lanes). Some of them wait for remote shards.
 const WORKERS: usize = 4;
 tunable! {
     /// Rows per read. Other statements queue behind a page, and a full one would delay commits by milliseconds.
@@ -41,7 +41,7 @@ tunable! {
     /// Keys and values of one write.
     const WRITE_BYTES: usize = 4 << 20, small = 128;
 }
-/// The writes under way. Each builds its files on a thread of its own.
+/// The writes under way, for each lane. Each builds its files on a thread of its own.
 const WRITES_MAX: usize = 2;
 
 /// The shared state of a round's workers.
@@ -157,8 +157,9 @@ pub(super) async fn run(
 async fn read(services: &DdlServices, watch: &Watch, reading: &Arc<Reading>) -> Result<Option<Vec<Run>>> {
     let _interrupt = Interrupt(&reading.cancel);
     let mut workers = JoinSet::new();
-    for worker in 0..WORKERS {
-        workers.spawn(Arc::clone(reading).work(worker * reading.spans.len() / WORKERS));
+    let count = WORKERS * services.pace.lanes();
+    for worker in 0..count {
+        workers.spawn(Arc::clone(reading).work(worker * reading.spans.len() / count));
     }
     let unthrottled = (Duration::from(services.session.retention()) / RETENTION_PART).clamp(AGE_MIN, AGE_MAX);
     let (mut runs, begun, mut rows) = (Vec::new(), Instant::now(), 0);
@@ -185,12 +186,13 @@ async fn read(services: &DdlServices, watch: &Watch, reading: &Arc<Reading>) -> 
 async fn write(services: &DdlServices, watch: &Watch, at: Timestamp, mut entries: Merge) -> Result<bool> {
     services.wait_until(at).await?;
     let (mut writes, mut written) = (JoinSet::new(), Ok(()));
+    let writes_max = WRITES_MAX * services.pace.lanes();
     while !entries.is_empty() && written.is_ok() && watch.orders().directive != Directive::Cancel {
         let next = entries.take(WRITE_BYTES.get());
         if !entries.is_empty() {
             WRITE_BYTES.note_crossing();
         }
-        if writes.len() == WRITES_MAX
+        if writes.len() == writes_max
             && let Some(ended) = writes.join_next().await
         {
             written = outcome(ended);

@@ -17,7 +17,7 @@ use prost::Message;
 
 use super::{COUNTED_MAX, Encoder, entries, round, whole};
 use crate::jobs::Running;
-use crate::jobs::crew::{Assignment, Crew, Terms, Watch, Work, decode};
+use crate::jobs::crew::{Assignment, AtOnce, Crew, Terms, Watch, Work, decode};
 use crate::{DdlServices, claims};
 
 tunable! {
@@ -120,7 +120,11 @@ impl Filler {
         let tasks = shares
             .into_iter()
             .map(|(node, spans)| Assignment { task: Share::of(spans, 0), nodes: Vec::from_iter(node) });
-        let terms = Terms { setup: self.setup.encode_to_vec().into(), tasks_per_node: 1, writes_rows: true };
+        let terms = Terms {
+            setup: self.setup.encode_to_vec().into(),
+            at_once: AtOnce::PerNode(1),
+            writes_rows: true,
+        };
         let all = self.rows.clone();
         let mut crew = Crew::new(running, self, terms, tasks.collect())?;
         while let Some((Assignment { nodes, .. }, rest)) = crew.next::<Share>().await? {

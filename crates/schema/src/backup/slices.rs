@@ -25,7 +25,7 @@ use super::oids::Oids;
 use super::relocation::Relocation;
 use super::rows::{Loaded, Loading, Unsettled};
 use crate::DdlServices;
-use crate::jobs::crew::{Assignment, Crew, Terms, Watch, Work, decode};
+use crate::jobs::crew::{Assignment, AtOnce, Crew, Terms, Watch, Work, decode};
 use crate::jobs::{Directive, Running};
 
 /// The greatest size of a slice's rows. Between the least and this, each node gets [`SLICES_PER_NODE`].
@@ -145,7 +145,7 @@ impl Loader {
         // The rows of each slice behind the checkpoint, once it is loaded.
         let mut open: BTreeMap<(u32, Bytes), Option<u64>> =
             tasks.iter().map(|one| ((one.task.storage, one.task.start.clone()), None)).collect();
-        let terms = Terms { setup: Bytes::new(), tasks_per_node: 1, writes_rows: true };
+        let terms = Terms { setup: Bytes::new(), at_once: AtOnce::OnePerLane, writes_rows: true };
         let mut crew = Crew::new(running, self.clone(), terms, tasks)?;
         while let Some((Assignment { task, .. }, loaded)) = crew.next::<Loaded>().await? {
             filled.extend(loaded.has_entries.then_some(task.storage));

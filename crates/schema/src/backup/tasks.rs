@@ -13,7 +13,7 @@ use super::history::Life;
 use super::selection::{Earlier, Keys, Nest};
 use super::writer::{Task, Writer};
 use crate::DdlServices;
-use crate::jobs::crew::{Assignment, Crew, Terms};
+use crate::jobs::crew::{Assignment, AtOnce, Crew, Terms};
 use crate::jobs::{Directive, Running};
 
 tunable! {
@@ -66,8 +66,11 @@ pub(super) async fn write(
     receipts: &mut Vec<Receipt>,
 ) -> Result<Directive> {
     let tasks = by_shard(&writer.services, uncovered(parts.clone(), receipts), lacks_history).await?;
-    let terms =
-        Terms { setup: writer.prefix.clone().into(), tasks_per_node: TASKS_PER_NODE, writes_rows: false };
+    let terms = Terms {
+        setup: writer.prefix.clone().into(),
+        at_once: AtOnce::PerNode(TASKS_PER_NODE),
+        writes_rows: false,
+    };
     let mut crew = Crew::new(running, writer, terms, tasks)?;
     while let Some((Assignment { task, nodes }, receipt)) = crew.next::<Receipt>().await? {
         for parts in uncovered(task.parts, std::slice::from_ref(&receipt)) {

@@ -97,6 +97,9 @@ pub(super) struct Answer {
     /// Grows while the task gets on. Earlier releases send none.
     #[prost(uint64, optional, tag = "5")]
     pub(super) steps: Option<u64>,
+    /// The worker's [lanes](crate::Pace::lanes). Earlier releases send 0.
+    #[prost(uint32, tag = "6")]
+    pub(super) lanes: u32,
 }
 
 /// A task on another node.
@@ -139,6 +142,7 @@ impl Remote {
             let answer = timeout(LEASE.into(), call).await.map_err(|_| silent())?;
             let answer: Answer = decode(answer.map_err(sql_error)?)?;
             self.watch.rows.fetch_max(answer.rows, Ordering::Relaxed);
+            self.watch.lanes.store(answer.lanes, Ordering::Relaxed);
             match answer.steps {
                 Some(steps) if !is_trial => self.watch.steps.store(steps, Ordering::Relaxed),
                 // A trial has a limit of its own. A worker of an earlier release counts as getting on.

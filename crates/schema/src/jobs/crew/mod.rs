@@ -16,7 +16,7 @@ mod worker;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
 use std::time::Duration;
 
 use async_trait::async_trait;
@@ -70,12 +70,14 @@ pub(crate) struct Watch {
     steps: AtomicU64,
     /// The runner no longer waits for the task, and no longer changes its orders.
     is_given_up: AtomicBool,
+    /// The lanes of a worker's node; 0 until it has told them.
+    lanes: AtomicU32,
 }
 
 impl Watch {
     fn new(orders: Orders) -> Arc<Watch> {
-        let (rows, steps, is_given_up) = Default::default();
-        Arc::new(Watch { orders: Arc::new(Mutex::new(orders)), rows, steps, is_given_up })
+        let (rows, steps, is_given_up, lanes) = Default::default();
+        Arc::new(Watch { orders: Arc::new(Mutex::new(orders)), rows, steps, is_given_up, lanes })
     }
 
     pub(crate) fn orders(&self) -> Orders {
@@ -126,8 +128,15 @@ impl Watch {
 pub(crate) struct Terms {
     /// The input that a worker needs beside the job's record.
     pub(crate) setup: Bytes,
-    pub(crate) tasks_per_node: u32,
+    pub(crate) at_once: AtOnce,
     pub(crate) writes_rows: bool,
+}
+
+/// The most tasks of a job that run on one node.
+pub(crate) enum AtOnce {
+    PerNode(u32),
+    /// As many as that node has [lanes](crate::Pace::lanes).
+    OnePerLane,
 }
 
 /// A task with the nodes that may run it. Without any, the runner's node does.
@@ -156,6 +165,8 @@ pub(crate) struct Crew<'a, T> {
     results: JoinSet<(u64, Result<Option<Bytes>>)>,
     /// The running tasks of each node, and all that it has been given.
     loads: BTreeMap<NodeId, (u32, u64)>,
+    /// The lanes that other nodes have told. One that has told none gets one.
+    lanes: BTreeMap<NodeId, u32>,
     /// The nodes that have finished a task, and so can do this job's.
     proven: BTreeSet<NodeId>,
     excluded: BTreeMap<NodeId, Instant>,
@@ -185,6 +196,7 @@ impl<'a, T: Message> Crew<'a, T> {
             active: BTreeMap::new(),
             results: JoinSet::new(),
             loads: BTreeMap::new(),
+            lanes: BTreeMap::new(),
             proven: BTreeSet::new(),
             excluded: BTreeMap::new(),
             stalls: 0,
@@ -278,6 +290,9 @@ impl<'a, T: Message> Crew<'a, T> {
             if !active.watch.is_given_up() {
                 *active.watch.orders.lock() = Orders { directive: self.directive, lease_end, tasks };
             }
+            if let lanes @ 1.. = active.watch.lanes.load(Ordering::Relaxed) {
+                self.lanes.insert(active.node, lanes);
+            }
             let rows = active.watch.rows.load(Ordering::Relaxed);
             self.running.count(rows - std::mem::replace(&mut active.counted, rows));
         }
@@ -301,18 +316,29 @@ impl<'a, T: Message> Crew<'a, T> {
         }
     }
 
+    fn is_full(&self, node: NodeId) -> bool {
+        let services = &self.running.services;
+        let most = match self.terms.at_once {
+            AtOnce::PerNode(tasks) => tasks,
+            AtOnce::OnePerLane if node == services.cluster.local_node() => services.pace.lanes() as u32,
+            AtOnce::OnePerLane => self.lanes.get(&node).copied().unwrap_or(1),
+        };
+        self.loads.get(&node).is_some_and(|load| load.0 >= most)
+    }
+
     fn start_tasks(&mut self) {
         self.excluded.retain(|_, since| since.elapsed() < EXCLUDED_FOR);
         let (local, mut at) = (self.running.services.cluster.local_node(), 0);
         while at < LOOKED_AT_MAX.cap(self.queue.len()) {
             let load = |node: &NodeId| self.loads.get(node).copied().unwrap_or_default();
             let fit = self.queue[at].nodes.iter().copied().filter(|node| !self.excluded.contains_key(node));
-            let node = fit.min_by_key(|node| (load(node), *node != local)).unwrap_or(local);
-            if load(&node).0 < self.terms.tasks_per_node {
+            let node =
+                fit.min_by_key(|node| (self.is_full(*node), load(node), *node != local)).unwrap_or(local);
+            if self.is_full(node) {
+                at += 1;
+            } else {
                 let assignment = self.queue.remove(at).expect("it was looked at");
                 self.start(assignment, node);
-            } else {
-                at += 1;
             }
         }
     }

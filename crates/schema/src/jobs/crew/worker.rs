@@ -77,7 +77,7 @@ impl DdlServices {
         };
         let (rows, steps) =
             (task.watch.rows.load(Ordering::Relaxed), task.watch.steps.load(Ordering::Relaxed));
-        Ok(Answer { rows, steps: Some(steps), ..answer }.encode_to_vec())
+        Ok(Answer { rows, steps: Some(steps), lanes: self.pace.lanes() as u32, ..answer }.encode_to_vec())
     }
 
     fn start_task(&self, request: TaskRequest, input: Bytes, prepared: Arc<Prepared>) -> Weak<Task> {
