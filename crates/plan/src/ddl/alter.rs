@@ -490,6 +490,29 @@ fn stops_writers(
     };
     let waits = |action| renames(action) || takes_name(action) || counts(action) || reads_new_column(action);
     actions.iter().any(|action| waits(action) || rewrites && is_of_session(action))
+        || generates_from_volatile(table, actions)
+}
+
+/// `true` if a stored generated column may read a value that the same change draws for each row. Writers would
+/// evaluate the volatile expression once for each column, and get different values.
+fn generates_from_volatile(table: &TableDesc, actions: &[AlterAction]) -> bool {
+    let is_drawn = |index: usize| {
+        actions.iter().any(|action| match action {
+            AlterAction::SetType { column, using, .. } => *column == index && using.is_volatile(),
+            // A serial column's number is stored in the row before the rewrite.
+            AlterAction::AddColumn { default: Some(value), .. } => {
+                index >= table.columns.len() && value.is_volatile() && !action.numbers_rows()
+            }
+            _ => false,
+        })
+    };
+    actions.iter().any(|action| match action {
+        AlterAction::AddColumn { default: Some(value), .. }
+        | AlterAction::SetExpression { value: Some(value), .. } => {
+            value.any(&mut |e| matches!(e, Expr::Column { index, .. } if is_drawn(*index)))
+        }
+        _ => false,
+    })
 }
 
 /// Whether the parents of a table's rows can be looked for only within one transaction with the other actions. Online, that is
