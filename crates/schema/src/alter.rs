@@ -100,9 +100,11 @@ impl Alteration {
             && self.keys.is_empty()
     }
 
-    /// The expressions that compute new values of existing rows.
+    /// The expressions that a rewrite evaluates for existing rows: their new values, and the checks of these.
     pub(crate) fn conversions(&self) -> impl Iterator<Item = &Expr> {
-        self.slots.iter().flat_map(|slot| slot.using.iter().map(|(e, _)| e).chain(&slot.default))
+        let values =
+            self.slots.iter().flat_map(|slot| slot.using.iter().map(|(e, _)| e).chain(&slot.default));
+        values.chain(self.checks.iter().map(|(_, condition)| condition))
     }
 
     /// All catalog changes of the statement, with the jobs that delete the old storage or the dropped indexes.
