@@ -666,3 +666,15 @@ async fn explain_says_whether_a_change_of_a_type_or_a_partition_stops_writers() 
         run(&mut tool, "select from meridian.schema_changes where statement ~ '^alter domain'").await;
     assert!(history.ends_with("SELECT 1\n"), "{history}");
 }
+
+#[tokio::test]
+async fn an_update_that_shifts_the_random_values_of_a_rewrite_keeps_their_indexes_whole() {
+    let (_world, mut tool, mut app) = world().await;
+    let change = "alter table t alter b type float8 using case when a > 0 then random() end,
+        add r float8 default random() unique";
+    run(&mut tool, "begin").await;
+    run(&mut tool, change).await;
+    run(&mut app, "update t set a = 0 where id = 1").await;
+    run(&mut tool, "commit").await;
+    run(&mut app, "select meridian.check_table('t')").await;
+}

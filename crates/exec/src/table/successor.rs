@@ -136,11 +136,13 @@ impl RowConverter {
 
     /// Ordinals of the successor that an update of these ordinals of the row may change.
     pub(super) fn changed(&self, changed: &[usize]) -> Vec<usize> {
-        let reads = |e: &Expr| {
-            let is = |e: &Expr| matches!(e, Expr::Column { index, .. } if changed.contains(index));
-            e.any(&mut |e| is(e)) || e.is_volatile() && self.moves(changed)
-        };
-        self.0.values.iter().enumerate().filter(|(_, e)| reads(e)).map(|(at, _)| at).collect()
+        let reads =
+            |e: &Expr| e.any(&mut |e| matches!(e, Expr::Column { index, .. } if changed.contains(index)));
+        let values = &self.0.values;
+        // The columns share one random source, and the inputs of one expression may decide how much it draws.
+        let draws_anew = self.moves(changed) || values.iter().any(|e| e.is_volatile() && reads(e));
+        let differs = |e: &Expr| reads(e) || draws_anew && e.is_volatile();
+        values.iter().enumerate().filter(|(_, e)| differs(e)).map(|(at, _)| at).collect()
     }
 
     /// Whether an update may give rows another primary key.
