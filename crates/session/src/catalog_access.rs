@@ -417,6 +417,9 @@ impl Session {
             crate::carry::add_barriers(t, &mut draft, lease.committed())?;
             t.attempt.deferred.check_published(lease.guard.snapshot(), &self.snapshot())?;
             let mut services = self.ddl_services();
+            // A RESET, or the end of a function with a SET clause, may have come since the change.
+            services.lock_timeout = services.lock_timeout.into_iter().chain(t.attempt.change_timeout).min();
+            kv.set_lock_timeout(services.lock_timeout);
             services.scaffolding.block.clone_from(&t.scaffolds);
             services.scaffolding.table_locks.clone_from(&t.guards.table_locks);
             services.scaffolding.guarded = t.guards.tables();

@@ -278,6 +278,8 @@ impl Session {
         let t = &mut self.txn;
         if !ddl.is_temporary() {
             statement.txn.take_precedence();
+            t.attempt.change_timeout =
+                t.attempt.change_timeout.into_iter().chain(services.lock_timeout).min();
         }
         // The guards come first, because triggers and functions of the change itself may read rows.
         let tables =

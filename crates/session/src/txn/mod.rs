@@ -142,6 +142,8 @@ pub(crate) struct Attempt {
     pub(crate) has_run: bool,
     /// The schema changes that the commit must store. `None` until the first one begins; it may stay empty.
     pub(crate) changed_catalog: Option<BlockChange>,
+    /// The least `lock_timeout` under which a schema change has run. The commit makes that change's waits.
+    pub(crate) change_timeout: Option<Duration>,
     /// New and truncated tables, to be split after the commit.
     pub(crate) new_tables: Vec<Unsplit>,
     /// Work deferred to the commit: constraint checks, triggers, notifications and the change log.

@@ -245,3 +245,20 @@ async fn a_writer_goes_on_to_another_partition_while_a_rewrite_waits() {
         assert_eq!(value(&mut tool, "select count(*) from p where s = 'open'").await, "2");
     }
 }
+
+#[tokio::test]
+async fn a_commit_waits_within_the_lock_timeout_of_its_change() {
+    let routines = "create function widen() returns void language plpgsql set lock_timeout = '1ms'
+            as 'begin alter table t add b int; end';
+        create procedure widens() language plpgsql set lock_timeout = '1ms' as 'begin alter table t add b int; end'";
+    for change in [
+        "select widen()",
+        "call widens()",
+        "begin; set lock_timeout = '1ms'; alter table t add b int; reset lock_timeout; commit",
+    ] {
+        let (_world, mut tool, mut app) = beside(LEVELS[0], routines, INSERT).await;
+        let told = run_block(&mut tool, change).await;
+        assert!(told.contains("55P03"), "{change}: {told}");
+        run(&mut app, "commit").await;
+    }
+}
