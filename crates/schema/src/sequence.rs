@@ -76,12 +76,9 @@ impl DdlServices {
     ) -> Result<CatalogChange> {
         let (mut next, id) = (sequence.clone(), sequence.head.id);
         // A new type comes with a conversion of its column, which is to stop no writer.
+        let old = self.catalog.latest().sequence(id).cloned();
         let is_renumbered = self.may_lock_sequences()
-            && self
-                .catalog
-                .latest()
-                .sequence(id)
-                .is_some_and(|old| old.ty == next.ty && !old.counts_like(&next));
+            && old.as_ref().is_some_and(|old| old.ty == next.ty && !old.counts_like(&next));
         let has_new_counter = restart.is_some() || is_renumbered;
         if has_new_counter {
             self.lock_sequences(vec![id]).await?;
@@ -95,6 +92,9 @@ impl DdlServices {
             next.counter = Some(self.allocate_table(sequence.head.schema).await?.into());
             next.first = restart.or(position.map(|position| position.last)).unwrap_or(next.first);
             self.cancel.guard(self.session.begin_counter(&next, position)).await??;
+        } else if old.is_some_and(|old| old.ty != next.ty) {
+            // The counter stays, but the transaction must draw from it under its own options.
+            self.cancel.guard(self.session.begin_counter(&next, None)).await??;
         }
         Ok(CatalogChange::ReplaceObject(Object::Sequence(Arc::new(next))))
     }

@@ -235,3 +235,21 @@ async fn an_open_snapshot_follows_a_sequence_that_is_altered() {
         assert_eq!(number(&mut a, sql).await, 100, "{sql}");
     }
 }
+
+#[tokio::test]
+async fn an_open_snapshot_follows_a_sequence_to_another_type() {
+    let world = World::new().await;
+    let (mut a, mut b) = (world.session().await, world.session().await);
+    run(&mut a, "set cluster setting isolation.weakest = 'read committed'").await;
+    run(&mut a, "create sequence s as smallint start 32767; create table t (a int primary key)").await;
+    assert_eq!(number(&mut a, "select nextval('s')").await, 32767);
+    run(&mut a, "begin isolation level repeatable read; select * from t").await;
+    run(&mut b, "alter sequence s as int increment 10").await;
+    assert_eq!(number(&mut a, "select nextval('s')").await, 32777);
+    run(&mut a, "commit").await;
+    // A transaction keeps its own change, however far the catalog moves on.
+    run(&mut a, "begin; alter sequence s as bigint increment 100").await;
+    run(&mut b, "create table u (a int primary key)").await;
+    run(&mut b, "create table v (a int primary key)").await;
+    assert_eq!(number(&mut a, "select nextval('s')").await, 32877);
+}

@@ -58,7 +58,7 @@ struct State {
     spare: BTreeMap<u32, SpareValues>,
     /// The session is a visit that must not draw from its node's batches.
     draws_only_spare: bool,
-    /// The counters that the open transaction has made.
+    /// The counters that the open transaction has made, or whose sequences it has given another type.
     own_counters: Vec<ObjectId>,
     /// The steps of a journal are running again.
     is_replaying: bool,
@@ -291,7 +291,7 @@ impl SessionSequences {
         self.node.pools.set(catalog, of, last, true, None).await
     }
 
-    /// `true` if the open transaction has made this counter.
+    /// `true` if the open transaction has made this counter, or changed its sequence's type.
     pub(crate) fn is_own_counter(&self, counter: ObjectId) -> bool {
         self.state.lock().own_counters.contains(&counter)
     }

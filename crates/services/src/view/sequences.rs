@@ -18,9 +18,10 @@ impl View {
         let latest =
             (self.shared.catalog.version() != catalog.version()).then(|| self.shared.catalog.latest())?;
         let newest = latest.sequence(of.head.id)?.clone();
-        // The transaction's own change of options comes with a new counter or type, once that gate is open.
-        let has_other_options =
-            newest.ty == of.ty && !newest.counts_like(of) && catalog.has(Gate::Migrations5);
+        // The transaction's own change of options marks the counter as its own, once that gate is open. A job's
+        // session has no such mark for the new type in its draft.
+        let may_follow = newest.ty == of.ty || latest.version() > catalog.version();
+        let has_other_options = may_follow && !newest.counts_like(of) && catalog.has(Gate::Migrations5);
         let has_changed = has_other_options || newest.counter_id() != of.counter_id();
         if !has_changed || self.sequences.is_own_counter(of.counter_id()) {
             return None;
