@@ -29,6 +29,15 @@ impl<T: AsyncRead + AsyncWrite + Send + Unpin> Io for T {}
 /// A row of a query's answer, as text.
 type Texts = Vec<Option<String>>;
 
+/// The end of a statement.
+#[derive(Debug, Default)]
+pub struct Completion {
+    /// The command tag.
+    pub tag: String,
+    /// The number of its result's columns; `None` for a statement that returns no rows.
+    pub width: Option<usize>,
+}
+
 /// A connection that has logged in.
 pub struct Connection {
     stream: Box<dyn Io>,
@@ -206,6 +215,11 @@ impl Connection {
         }
     }
 
+    /// The value of a setting, as the server has last reported it.
+    pub fn parameter(&self, name: &str) -> Option<&str> {
+        self.parameters.get(name).map(String::as_str)
+    }
+
     /// The server's version, as 150004.
     pub fn version(&self) -> u32 {
         let version = self.parameters.get("server_version").map_or("", String::as_str);
@@ -296,8 +310,8 @@ impl Connection {
         Ok(rows)
     }
 
-    /// Runs statements, and passes their rows to `on_row`, with `None` between two statements. Returns the last command
-    /// tag, or `None` as soon as `on_row` returns `false`. The connection is of no use after that.
+    /// Runs statements, and passes their rows to `on_row`, with `None` between two statements. Returns the end of the
+    /// last one, or `None` as soon as `on_row` returns `false`. The connection is of no use after that.
     ///
     /// # Errors
     /// One fails, or begins a COPY.
@@ -305,17 +319,22 @@ impl Connection {
         &mut self,
         sql: &str,
         mut on_row: impl FnMut(Option<Texts>) -> bool,
-    ) -> Result<Option<String>> {
+    ) -> Result<Option<Completion>> {
         self.ask(sql).await?;
-        let (mut last, mut is_stopped, mut is_complete) = (String::new(), false, false);
+        let (mut last, mut is_stopped, mut is_complete) = (Completion::default(), false, false);
         let done = self
             .finish(|tag, body| {
                 if matches!(tag, b'T' | b'C') && std::mem::replace(&mut is_complete, tag == b'C') {
                     is_stopped = !on_row(None);
+                    last.width = None;
                 }
                 match tag {
                     b'D' => is_stopped = !on_row(Some(texts(body)?)),
-                    b'C' => last = String::from_utf8_lossy(&body).trim_end_matches('\0').to_owned(),
+                    b'T' => {
+                        last.width =
+                            body.first_chunk::<2>().map(|count| usize::from(u16::from_be_bytes(*count)))
+                    }
+                    b'C' => last.tag = String::from_utf8_lossy(&body).trim_end_matches('\0').to_owned(),
                     _ => {}
                 }
                 if is_stopped || matches!(tag, b'G' | b'H' | b'W') { Err(unexpected(tag)) } else { Ok(()) }

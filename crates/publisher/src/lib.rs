@@ -17,7 +17,7 @@ mod tests;
 mod tls;
 
 pub use changes::{Change, Column, Remote, Row, Value, commit_time, decode};
-pub use connection::{Connection, Stream, Streamed};
+pub use connection::{Completion, Connection, Stream, Streamed};
 pub use error::PublisherError;
 pub use target::{Keepalive, ServerKind, Target, TlsMode};
 pub use tls::encrypt;

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use meridian_datum::{Result, SqlError, SqlState};
 use meridian_exec::MemoryAccount;
 use meridian_exec::routine::{LinkAnswer, LinkRequest};
-use meridian_publisher::{Connection, PublisherError, Target};
+use meridian_publisher::{Completion, Connection, PublisherError, Target};
 use parking_lot::Mutex;
 
 /// Open connections of one session.
@@ -30,6 +30,8 @@ async fn connect(written: &str) -> Result<Connection> {
     if target.hosts.iter().any(|(host, _)| !written.contains(host.as_str())) {
         return Err(SqlError::unsupported("dblink without a host").with_hint("Name the host and the port."));
     }
+    // The other server reads the statements' literals under its own formats.
+    let target = Target { keeps_formats: true, ..target };
     Connection::open(&target, false).await.map_err(failed)
 }
 
@@ -85,7 +87,13 @@ impl Links {
         let done = connection.execute(sql, take).await;
         room?;
         match done {
-            Ok(tag) => answer.tag = tag.unwrap_or_default(),
+            Ok(end) => {
+                let Completion { tag, width } = end.unwrap_or_default();
+                (answer.tag, answer.width) = (tag, width);
+                let format =
+                    |name: &str| connection.parameter(name).map(|value| (name.to_owned(), value.to_owned()));
+                answer.formats = ["DateStyle", "IntervalStyle"].into_iter().filter_map(format).collect();
+            }
             Err(PublisherError::Server { state, message }) => {
                 // The other server's conflict is no conflict of this transaction.
                 let is_own = state.len() == 5 && state.is_ascii() && !state.starts_with("40");

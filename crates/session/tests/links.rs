@@ -80,3 +80,43 @@ async fn only_the_last_far_statement_gives_rows() {
     assert_eq!(out.lines().nth(1), Some("2"), "{out}");
     server.abort();
 }
+
+/// The first row that `query` gives while the other server answers with `result`. `FAR` stands for that server.
+async fn first_row(result: &str, query: &str) -> String {
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let port = listener.local_addr().unwrap().port();
+    let result = format!("{result}Z\0\0\0\x05I").into_bytes();
+    let server =
+        tokio::spawn(async move { answer(listener.accept().await?.0, Arc::default(), result).await });
+    let world = World::new().await;
+    let mut session = world.session().await;
+    run_block(&mut session, "create extension dblink").await;
+    let far = format!("'host=127.0.0.1 port={port} user=far sslmode=disable'");
+    let out = run_block(&mut session, &query.replace("FAR", &far)).await;
+    server.abort();
+    assert!(run_block(&mut session, "show datestyle").await.contains("ISO, MDY"));
+    out.lines().nth(1).unwrap_or(&out).to_owned()
+}
+
+#[tokio::test]
+async fn far_values_are_read_under_the_far_formats() {
+    let one = |setting: &str, value: &str| {
+        let length = |bytes: usize| char::from(bytes as u8);
+        let (status, row, text) = (length(4 + setting.len()), length(10 + value.len()), length(value.len()));
+        format!(
+            "S\0\0\0{status}{setting}T\0\0\0\x06\0\x01D\0\0\0{row}\0\x01\0\0\0{text}{value}C\0\0\0\x0dSELECT 1\0"
+        )
+    };
+    let date = one("DateStyle\0SQL, DMY\0", "03/02/2020");
+    assert_eq!(first_row(&date, "select a from dblink(FAR, 'select') t (a date)").await, "2020-02-03");
+    let interval = one("IntervalStyle\0sql_standard\0", "-1 2:00:00");
+    let read = first_row(&interval, "select a from dblink(FAR, 'select') t (a interval)").await;
+    assert_eq!(read, "-1 days -02:00:00");
+}
+
+#[tokio::test]
+async fn an_empty_far_result_gives_no_tag() {
+    let (query, tag) = ("select count(*) from dblink(FAR, 'update') t (a text)", "C\0\0\0\x0dUPDATE 0\0");
+    assert_eq!(first_row(&format!("T\0\0\0\x06\0\x01{tag}"), query).await, "0");
+    assert_eq!(first_row(tag, query).await, "1");
+}

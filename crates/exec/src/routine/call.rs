@@ -32,8 +32,18 @@ impl Call {
             role: desc.head.owner.as_str().into(),
             is_restricted: session.profile().is_restricted,
         });
+        Self::with_settings(caller, owner, &desc.settings).map(Some)
+    }
+
+    /// Applies settings as SET clauses do.
+    pub(super) fn with_settings(
+        caller: &Statement,
+        owner: Option<Owner>,
+        settings: &[(String, String)],
+    ) -> Result<Call> {
+        let session = &caller.session;
         let mut call = Call { session: session.clone(), replaced: Vec::new(), owner };
-        for (name, value) in &desc.settings {
+        for (name, value) in settings {
             let before = session.setting(name);
             if name.contains('.') {
                 // A custom setting that was unknown stays defined after the call.
@@ -42,7 +52,7 @@ impl Call {
             session.set_setting_as(call.owner.as_ref(), name, Some(value), true)?;
             call.replaced.push((name.clone(), before));
         }
-        Ok(Some(call))
+        Ok(call)
     }
 }
 

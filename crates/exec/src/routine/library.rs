@@ -8,6 +8,7 @@ use meridian_catalog::Symbol;
 use meridian_datum::{ArrayValue, DataType, Datum, Input, Result, SqlError, SqlState};
 use meridian_plan::routine::syntax::{Kept, Level};
 
+use super::call::Call;
 use super::steps::Run;
 
 /// A row whose values are texts.
@@ -29,10 +30,14 @@ pub enum LinkRequest {
 /// The answer to a [`LinkRequest`].
 #[derive(Debug, Default)]
 pub struct LinkAnswer {
-    /// The rows of all statements.
+    /// The rows of the last statement.
     pub rows: Vec<Vec<Option<String>>>,
     /// The command tag of the last statement.
     pub tag: String,
+    /// The number of that statement's columns; `None` if it returns no rows.
+    pub width: Option<usize>,
+    /// The other server's settings that decide what the texts of its values mean.
+    pub formats: Vec<(String, String)>,
     /// The other server's error, if it has refused a statement.
     pub error: Option<SqlError>,
 }
@@ -120,7 +125,12 @@ impl Run<'_, '_> {
         {
             return Err(SqlError::new(SqlState::of_user("2F003"), "statement returning results not allowed"));
         }
-        let gives_tag = answer.rows.is_empty() && types.len() == 1 && !answer.tag.starts_with("SELECT");
+        let gives_tag = answer.rows.is_empty() && types.len() == 1 && answer.width.is_none();
+        answer.formats.retain(|(name, value)| {
+            symbol == Symbol::LinkQuery && self.host.statement().session.setting(name).as_ref() != Some(value)
+        });
+        let _formats = Call::with_settings(self.host.statement(), None, &answer.formats)?;
+        self.is_stale |= !answer.formats.is_empty();
         let rows = match symbol {
             Symbol::LinkQuery if answer.tag == "ERROR" || !gives_tag => answer.rows,
             Symbol::LinkQuery | Symbol::LinkExecute => vec![vec![Some(answer.tag)]],
