@@ -58,7 +58,8 @@ impl Lowerer<'_> {
         }
         let limit = below.limit.as_ref().map(|e| self.expr(e, &[])).transpose()?;
         let Lowered { plan: mut input, cols, ordered } = self.rel(&input, below)?;
-        input.op = match (input.op, limit) {
+        // The limit counts rows in the demanded order. The sort of a subquery may have another.
+        input.op = match (input.op, limit.filter(|_| ordered || demand.order.is_empty())) {
             (Operator::Sort { input, keys, presorted: 0 }, Some(limit)) => {
                 Operator::TopN { input, keys, limit, offset: None }
             }
