@@ -22,6 +22,15 @@ impl Expr {
         !self.hazards().has(Hazards::CALL)
     }
 
+    /// `true` if a table's condition may be tried again whenever a join finds the row. A sample takes a row for all of its
+    /// matches or for none. Routines and the clock may run again, as they do in PostgreSQL's index scans.
+    pub(crate) fn may_repeat_for_matches(&self) -> bool {
+        !self.any(&mut |e| {
+            matches!(e, Expr::Call { function, .. }
+                if e.own_hazards().has(Hazards::CALL) && function.def.name != "clock_timestamp")
+        })
+    }
+
     /// `true` if an item of the select list may be computed before the sort. PostgreSQL leaves subqueries there too.
     pub(crate) fn may_precede_sort(&self) -> bool {
         !self.hazards().has(Hazards::CALL)

@@ -386,7 +386,7 @@ impl Lowerer<'_> {
             return Ok(None);
         }
         let Some((get, conds)) = right.as_table() else { return Ok(None) };
-        if self.est.guide.walked.contains(&get.table.id) {
+        if self.est.guide.walked.contains(&get.table.id) || !conds.iter().all(Expr::may_repeat_for_matches) {
             return Ok(None);
         }
         let own = right.col_set();

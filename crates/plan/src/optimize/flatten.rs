@@ -30,8 +30,18 @@ pub(super) struct After {
 }
 
 impl Flat {
-    /// Adds a tree. `is_deep`: projections and left joins are taken apart too.
-    pub(super) fn add(&mut self, rel: Rel, is_deep: bool) {
+    /// Adds a tree below the top join. A volatile condition stays at its operator, or it would run for each joined row.
+    fn add(&mut self, rel: Rel, is_deep: bool) {
+        let may_rise = match &rel {
+            Rel::Filter { conds, .. } => conds.iter().all(Expr::may_cross_join),
+            Rel::Join { on, .. } => on.iter().all(Expr::may_cross_join),
+            _ => true,
+        };
+        if may_rise { self.take_apart(rel, is_deep) } else { self.inputs.push(rel) }
+    }
+
+    /// Adds the parts of a tree. `is_deep`: projections and left joins are taken apart too.
+    pub(super) fn take_apart(&mut self, rel: Rel, is_deep: bool) {
         match rel {
             Rel::Join { kind, left, right, on, lateral: false }
                 if kind == JoinKind::Inner

@@ -15,7 +15,7 @@ use crate::same::same_expr;
 /// Orders a tree of inner joins, filtered by `conds`.
 pub(super) fn inner_joins(rel: Rel, conds: Conjuncts, est: &Estimator<'_>) -> Rel {
     let mut flat = Flat { conds: conds.into_iter().flat_map(split).collect(), ..Flat::default() };
-    flat.add(rel, est.guide.enabled.has(crate::PlanMethod::JoinFlattening));
+    flat.take_apart(rel, est.guide.enabled.has(crate::PlanMethod::JoinFlattening));
     let Flat { inputs, conds: all, after } = flat;
     let (mut all, semis) = unnest::take(all, est);
     all.derive(spread_constants);
