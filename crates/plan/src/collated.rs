@@ -58,7 +58,8 @@ impl Keying {
             }
             Keying::Parts(layout) => {
                 let own = value.ty().base();
-                let is_text = own.element().as_ref().unwrap_or(&own).is_collatable();
+                let single = own.element().unwrap_or_else(|| own.clone());
+                let is_text = single.is_collatable() || single == DataType::InternalChar;
                 let one = if is_text { key_type() } else { DataType::Record };
                 let ty = if own.is_array() { DataType::array(one) } else { one };
                 call(&PARTS_KEY, vec![value, layout_constant(layout)], ty)

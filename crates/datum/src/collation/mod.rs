@@ -27,7 +27,7 @@ pub use self::functions::{
     UPPER,
 };
 pub(crate) use self::functions::{collator, initcap_of_runs};
-pub use self::parts::{PARTS_KEY, PARTS_VALUE, is_document_without_texts, key_of_parts};
+pub use self::parts::{BYTE_ORDER, PARTS_KEY, PARTS_VALUE, is_document_without_texts, key_of_parts};
 pub use self::samples::check_sort_keys;
 pub use self::search::collated_search;
 pub use self::tag::{canonical, standard_form};

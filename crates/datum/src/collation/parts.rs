@@ -6,6 +6,7 @@
 //! |---|---|
 //! | NULL | the value stays as it is |
 //! | a collator's name | it applies to every text within the value |
+//! | [`BYTE_ORDER`] | each text within the value is a `"char"` |
 //! | a record | a layout for each field of a row, or of each row of an array |
 //!
 //! The hidden text of each key begins with a letter for its type, so that the value can be restored without a layout.
@@ -15,11 +16,15 @@ use std::sync::Arc;
 use super::Collator;
 use super::functions::collator;
 use crate::compare::trim_blanks;
+use crate::format::char_to_byte;
 use crate::func::Ty::Any;
 use crate::func::{FunctionDef, def};
 use crate::jsonb::{Kind, Node, rank};
 use crate::plain::{citext, collated};
 use crate::{Datum, Result};
+
+/// The layout of `"char"`. Its values above 127 are kept as octal escapes, which would sort among the letters.
+pub const BYTE_ORDER: &str = "\"char\"";
 
 const TEXT: &str = "t";
 const CHAR: &str = "c";
@@ -36,6 +41,7 @@ pub static PARTS_VALUE: FunctionDef = def("value_of_keys", &[Any], Any, |_, a| O
 /// The key of a value under a layout.
 pub fn key_of_parts(value: &Datum, layout: &Datum) -> Result<Datum> {
     Ok(match (value, layout) {
+        (_, Datum::Text(name)) if &**name == BYTE_ORDER => key_of_byte(value),
         (_, Datum::Text(_)) => key_under(value, collator(layout)?),
         (Datum::Record(fields), Datum::Record(layouts)) => {
             let layouts = layouts.iter().chain(std::iter::repeat(&Datum::Null));
@@ -63,6 +69,13 @@ fn each_part(value: &Datum, f: impl Fn(&Datum) -> Datum) -> Datum {
         Datum::Record(fields) => Datum::Record(fields.with_values(fields.iter().map(f).collect())),
         Datum::Array(array) => Datum::Array(Arc::new(array.mapped(array.element_type().clone(), f))),
         other => other.clone(),
+    }
+}
+
+fn key_of_byte(value: &Datum) -> Datum {
+    match value {
+        Datum::Text(text) => collated::value(&mut vec![char_to_byte(text)], &[TEXT, &**text].concat()),
+        _ => each_part(value, key_of_byte),
     }
 }
 

@@ -13,7 +13,7 @@ use meridian_datum::{
 use meridian_types::Gate;
 
 use super::cases::has_cases;
-use super::shape::{Shape, has_rows};
+use super::shape::{Shape, has_bytes, has_rows};
 use super::{Derived, Need};
 use crate::bind::Binder;
 use crate::collated::{self, Keying, as_label, unlabel};
@@ -115,7 +115,8 @@ impl Binder<'_> {
         let name = function.def.name;
         // The type `name` has the collation "C".
         let has_name = || args.iter().any(|a| a.any(&mut |e| e.ty() == DataType::Name));
-        let may_collate = function.arg_types.iter().any(has_rows) || self.has_collations();
+        let may_collate =
+            function.arg_types.iter().any(|ty| has_rows(ty) || has_bytes(ty)) || self.has_collations();
         if !(may_collate || (has_cases(name) && has_name())) {
             return Ok(self.folded(function, args));
         }

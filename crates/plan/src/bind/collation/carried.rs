@@ -5,11 +5,11 @@
 
 use meridian_catalog::collation::{DEFAULT, is_collatable, predefined_locale};
 use meridian_catalog::{Object, Part};
-use meridian_datum::collation::{Collator, has_keys, key_of_parts};
+use meridian_datum::collation::{BYTE_ORDER, Collator, has_keys, key_of_parts};
 use meridian_datum::{Code, DataType, Datum, Field, FunctionDef, RecordValue, Result, Ty, Volatility};
 
 use super::Need;
-use super::shape::Shape;
+use super::shape::{Shape, has_bytes};
 use crate::bind::row::is_record;
 use crate::bind::{Binder, BoundQuery};
 use crate::collated::{self, Keying};
@@ -63,7 +63,7 @@ fn collations_of(shape: &Shape) -> Datum {
             let own: Vec<Datum> = fields.iter().map(collations_of).collect();
             if own.iter().all(Datum::is_null) { Datum::Null } else { Datum::Record(own.into()) }
         }
-        Shape::Fixed | Shape::Opaque | Shape::Carried => Datum::Null,
+        Shape::Fixed | Shape::Opaque | Shape::Carried | Shape::Byte => Datum::Null,
     }
 }
 
@@ -145,6 +145,9 @@ impl Collators<'_> {
             let of_domain = field.ty.user_type().filter(|_| field.collation.is_none());
             let of_domain = of_domain.and_then(|domain| self.known(domain.oid));
             return of_domain.map_or_else(|| self.of(field.collation.unwrap_or(DEFAULT)), Ok);
+        }
+        if has_bytes(&field.ty) {
+            return Ok(if self.is_for_order { Datum::text(BYTE_ORDER) } else { Datum::Null });
         }
         let Datum::Record(row) = first(value) else { return self.of(DEFAULT) };
         let declared = field.ty.base();

@@ -4,8 +4,9 @@
 //! is derived from its expression, and kept by the id of its column.
 
 use meridian_catalog::collation::is_collatable;
-use meridian_datum::collation::has_keys;
+use meridian_datum::collation::{BYTE_ORDER, has_keys};
 use meridian_datum::{DataType, Datum, Field, Result};
+use meridian_types::Gate;
 
 use super::carried::OWN_LAYOUT;
 use super::{Derived, Need, USUAL};
@@ -28,6 +29,8 @@ pub(in crate::bind) enum Shape {
     Opaque,
     /// A `record` from a routine or a variable, whose value has its [collations](super::carried).
     Carried,
+    /// A `"char"`. It has no collation, but its text is not in the order of its byte.
+    Byte,
     Row(Vec<Shape>),
 }
 
@@ -37,6 +40,16 @@ pub(super) fn has_rows(ty: &DataType) -> bool {
         DataType::Record => true,
         DataType::Array(element) => has_rows(element),
         DataType::User(user) => user.base().map_or_else(|| ty.is_composite(), has_rows),
+        _ => false,
+    }
+}
+
+/// `true` for `"char"`, and for arrays of it.
+pub(super) fn has_bytes(ty: &DataType) -> bool {
+    match ty {
+        DataType::InternalChar => true,
+        DataType::Array(element) => has_bytes(element),
+        DataType::User(user) => user.base().is_some_and(has_bytes),
         _ => false,
     }
 }
@@ -73,7 +86,7 @@ impl Shape {
 impl Binder<'_> {
     /// `false` if values of this type are certainly compared by their bytes in this statement.
     pub(super) fn may_collate(&self, ty: &DataType) -> bool {
-        has_rows(ty) || self.has_collations()
+        has_rows(ty) || has_bytes(ty) || self.has_collations()
     }
 
     /// The collation of a field; 0 if it has none.
@@ -112,6 +125,8 @@ impl Binder<'_> {
     fn shape_of_type(&self, ty: &DataType) -> Shape {
         match single(ty) {
             DataType::Record | DataType::Jsonb => Shape::Opaque,
+            // Nodes of version 5 compare the texts, also for the predicates of indexes.
+            DataType::InternalChar if self.ctx.snapshot.has(Gate::Sql6) => Shape::Byte,
             row if row.is_composite() => {
                 Shape::Row(row.fields().iter().map(|f| self.shape_of_field(f)).collect())
             }
@@ -242,7 +257,8 @@ impl Binder<'_> {
             Shape::Caseless(derived) if need == Need::Order => self.collator(*derived, need)?,
             Shape::Opaque => self.collator(USUAL, need)?,
             Shape::Carried => return Ok(OWN_LAYOUT),
-            Shape::Fixed | Shape::Caseless(_) => None,
+            Shape::Byte if need == Need::Order => return Ok(Datum::text(BYTE_ORDER)),
+            Shape::Fixed | Shape::Caseless(_) | Shape::Byte => None,
             Shape::Row(fields) => {
                 let layouts: Vec<Datum> =
                     fields.iter().map(|f| self.layout(f, need)).collect::<Result<_>>()?;
