@@ -20,7 +20,7 @@ use crate::error::Result;
 use crate::interval::Interval as Span;
 use crate::plain::xml::XML;
 use crate::types::DataType;
-use crate::xml::{Numbers, X, exists, xpath};
+use crate::xml::{Numbers, X, exists, is_earlier_document, xpath};
 
 /// The earlier form of a function, if it has one.
 pub fn before_version_6(function: &FunctionDef) -> Option<&'static FunctionDef> {
@@ -74,6 +74,7 @@ static EARLIER: &[FunctionDef] = &[
         bucket::of_doubles(&doubles, true)
     }),
     def("width_bucket", &[Float8, Float8, Float8, Int4], Int4, |_, a| bucket::of_doubles(a, true)),
+    def("xml_is_well_formed_document", &[Text], Bool, |_, a| is_earlier_document(text(&a[0]))),
     def("xmlexists", &[Text, X], Bool, |ctx, a| exists(ctx, a, Numbers::Standard)),
     def("xpath", &[Text, X], Ty::PlainArray(&XML), |ctx, a| xpath(ctx, a, Numbers::Standard)),
     def("xpath", &[Text, X, TextArray], Ty::PlainArray(&XML), |ctx, a| xpath(ctx, a, Numbers::Standard)),

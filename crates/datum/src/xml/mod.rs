@@ -88,6 +88,14 @@ fn is_well_formed(text: &str, form: Form) -> Result<Datum> {
     well_formed(text, form).map(|tree| Datum::Bool(tree.is_some()))
 }
 
+/// `xml_is_well_formed_document` before cluster version 6, which allowed no declaration behind a byte order mark.
+pub(crate) fn is_earlier_document(text: &str) -> Result<Datum> {
+    match text.strip_prefix("\u{feff}<?xml") {
+        Some(rest) if rest.starts_with(char::is_whitespace) => Ok(Datum::Bool(false)),
+        _ => is_well_formed(text, Form::Document),
+    }
+}
+
 fn serialized(_: &EvalContext, args: &[Datum]) -> Result<Datum> {
     let (xml, form) = (text_of(&args[0]), Form::document_if(flag(&args[1])));
     if form == Form::Content && !flag(&args[2]) {

@@ -35,6 +35,8 @@ pub(super) fn read(text: &str, form: Form) -> Result<Tree> {
         let message = format!("XML of {} bytes exceeds the limit of {BYTES_MAX} bytes", text.len());
         return Err(SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, message));
     }
+    // A file may have a byte order mark before its declaration.
+    let text = text.strip_prefix('\u{feff}').filter(|_| form == Form::Document).unwrap_or(text);
     let mut reader = Reader::new(form, text.len());
     let Some((_, body)) = Declaration::read(text) else {
         let error = reader.malformed("The declaration is malformed.");
