@@ -231,6 +231,15 @@ impl AggState {
     }
 }
 
+fn add_single(sum: &mut Option<f32>, value: f32) -> Result<()> {
+    let after = sum.map_or(value, |before| before + value);
+    if after.is_infinite() && !value.is_infinite() && !sum.is_some_and(f32::is_infinite) {
+        return Err(SqlError::float_overflow());
+    }
+    *sum = Some(after);
+    Ok(())
+}
+
 fn keep(best: &mut Datum, new: Datum, better: impl Fn(&Datum, &Datum) -> bool) {
     if !new.is_null() && (best.is_null() || better(&new, best)) {
         *best = new;
@@ -332,14 +341,7 @@ impl AggregateFn {
             (State::Ints { .. }, Datum::Int(v)) => {
                 state.add_int(*v);
             }
-            (State::Float4(sum), Datum::Float4(v)) => {
-                let before = sum.unwrap_or(0.0);
-                let after = before + v;
-                if after.is_infinite() && !before.is_infinite() && !v.is_infinite() {
-                    return Err(SqlError::float_overflow());
-                }
-                *sum = Some(after);
-            }
+            (State::Float4(sum), Datum::Float4(v)) => add_single(sum, *v)?,
             (State::Float8(sum), Datum::Float8(v)) => {
                 *sum = Some(sum.map_or(Ok(*v), |s| crate::func::float_op(FloatOp::Add, s, *v))?);
             }
@@ -402,10 +404,7 @@ impl AggregateFn {
                 *sum += s;
                 *count += c;
             }
-            (State::Float4(a), State::Float4(Some(b))) => {
-                let sum = a.unwrap_or(0.0) + b;
-                *a = Some(sum);
-            }
+            (State::Float4(a), State::Float4(Some(b))) => add_single(a, *b)?,
             (State::Float8(a), State::Float8(Some(b))) => {
                 *a = Some(a.map_or(Ok(*b), |a| crate::func::float_op(FloatOp::Add, a, *b))?);
             }
