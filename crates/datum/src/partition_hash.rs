@@ -31,6 +31,7 @@ pub fn has_partition_hash(ty: &DataType) -> bool {
                 | T::Time
                 | T::Timestamp
                 | T::TimestampTz
+                | T::Rounded(..)
                 | T::Uuid
                 | T::Interval
         )

@@ -104,7 +104,7 @@ pub fn lookup_ordered_set(
             }
             let key = match set {
                 OrderedSet::Discrete => plain(key),
-                _ if *key == D::Interval => D::Interval,
+                _ if matches!(key, D::Interval | D::Time) => D::Interval,
                 _ if is_number(key) => D::Float8,
                 _ => return Err(missing(usual.to_owned())),
             };

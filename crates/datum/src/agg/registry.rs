@@ -214,11 +214,11 @@ fn unary(name: &str, arg: &DataType) -> Option<(Kind, DataType, DataType)> {
         ("sum", D::Float4) => (Kind::SumFloat4, plain, D::Float4),
         ("sum", D::Float8) => (Kind::SumFloat8, plain, D::Float8),
         ("sum", D::Numeric(_)) => (Kind::SumNumeric, arg.clone(), D::Numeric(None)),
-        ("sum", D::Interval) => (Kind::SumInterval, plain, D::Interval),
+        ("sum", D::Interval | D::Time) => (Kind::SumInterval, D::Interval, D::Interval),
         ("avg", D::Int2 | D::Int4 | D::Int8) => (Kind::AvgInt, plain, D::Numeric(None)),
         ("avg", D::Float4 | D::Float8) => (Kind::AvgFloat, D::Float8, D::Float8),
         ("avg", D::Numeric(_)) => (Kind::AvgNumeric, arg.clone(), D::Numeric(None)),
-        ("avg", D::Interval) => (Kind::AvgInterval, plain, D::Interval),
+        ("avg", D::Interval | D::Time) => (Kind::AvgInterval, D::Interval, D::Interval),
         ("sum", D::Plain(t)) if t.is_vector() => (Kind::SumVector, plain.clone(), plain),
         ("avg", D::Plain(t)) if t.is_vector() || t.is_halfvec() => (Kind::AvgVector, plain.clone(), plain),
         ("sum", D::Plain(t)) if t.info().name == "money" || t.is_halfvec() => {
@@ -236,10 +236,10 @@ fn unary(name: &str, arg: &DataType) -> Option<(Kind, DataType, DataType)> {
         ("min" | "max", _) => {
             let kind = if name == "min" { Kind::Min } else { Kind::Max };
             let taken = match arg {
-                D::Bool | D::Uuid | D::Json | D::Jsonb | D::JsonPath | D::Void | D::InternalChar => {
+                D::Bool | D::Uuid | D::Json | D::Jsonb | D::JsonPath | D::Void => {
                     return None;
                 }
-                D::Unknown | D::Varchar(_) | D::Name => D::Text,
+                D::Unknown | D::Varchar(_) | D::Name | D::InternalChar => D::Text,
                 _ if arg.is_oid_like() => D::Oid,
                 _ => plain,
             };

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use crate::array::ArrayValue;
-use crate::calendar::{END_TIMESTAMP, US_PER_DAY, is_infinite, split};
+use crate::calendar::{END_TIMESTAMP, US_PER_DAY, check_timestamp, is_infinite, split};
 use crate::cast::{CastContext, cast};
 use crate::context::EvalContext;
 use crate::datum::Datum;
@@ -66,9 +66,15 @@ pub(super) fn convert(
         (Datum::Numeric(v), D::Float8) => Datum::Float8(numeric_to_f64(&v)?),
         (Datum::Numeric(v), D::Float4) => Datum::Float4(numeric_to_f32(&v)?),
         (Datum::Date(v), D::Timestamp) => Datum::Timestamp(date_to_timestamp(v)?),
-        (Datum::Date(v), D::TimestampTz) => Datum::TimestampTz(ctx.time_zone.to_utc(date_to_timestamp(v)?)),
-        (Datum::Timestamp(v), D::TimestampTz) => Datum::TimestampTz(ctx.time_zone.to_utc(v)),
-        (Datum::TimestampTz(v), D::Timestamp) => Datum::Timestamp(ctx.time_zone.to_local(v)),
+        (Datum::Date(v), D::TimestampTz) => {
+            Datum::TimestampTz(in_range(ctx.time_zone.to_utc(date_to_timestamp(v)?), context)?)
+        }
+        (Datum::Timestamp(v), D::TimestampTz) => {
+            Datum::TimestampTz(in_range(ctx.time_zone.to_utc(v), context)?)
+        }
+        (Datum::TimestampTz(v), D::Timestamp) => {
+            Datum::Timestamp(in_range(ctx.time_zone.to_local(v), context)?)
+        }
         (Datum::Timestamp(v), D::Date) => Datum::Date(timestamp_to_date(v)),
         (Datum::TimestampTz(v), D::Date) => Datum::Date(timestamp_to_date(ctx.time_zone.to_local(v))),
         (Datum::Timestamp(v), D::Time) => time_of(v),
@@ -264,6 +270,12 @@ pub(crate) fn date_to_timestamp(days: i32) -> Result<i64> {
             })
         }
     }
+}
+
+/// A timestamp that a time zone has moved, or 22008 if no input could give it. Comparisons of different types cast
+/// implicitly, and must not fail.
+fn in_range(us: i64, context: CastContext) -> Result<i64> {
+    if is_infinite(us) || context == CastContext::Implicit { Ok(us) } else { check_timestamp(Some(us)) }
 }
 
 pub(crate) fn timestamp_to_date(us: i64) -> i32 {

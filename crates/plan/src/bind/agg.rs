@@ -124,6 +124,11 @@ impl Binder<'_> {
             false => call.name.clone(),
         };
         let function = lookup_aggregate(&name, &types).at(call.position)?.in_version(self.postgres_version());
+        if let ("sum" | "avg", [ty @ DataType::Time]) | ("min" | "max", [ty @ DataType::InternalChar]) =
+            (name.as_str(), types.as_slice())
+        {
+            self.check_stored_call(&format!("function {name}({ty})"), call.position)?;
+        }
         if name.contains("_object_agg") {
             self.check_json_key(&types[0]).at(call.position)?;
         }

@@ -38,6 +38,9 @@ impl Binder<'_> {
         let types: Vec<DataType> = args.iter().map(|(a, _)| a.ty()).collect();
         let (direct, keys) = types.split_at(call.args.len());
         let function = lookup_ordered_set(&call.name, direct, keys, order.clone()).at(at)?;
+        if call.name == "percentile_cont" && keys == [DataType::Time] {
+            self.check_stored_call("percentile_cont of times", at)?;
+        }
         let is_sorted = meridian_datum::is_ordered_set(&call.name);
         if !is_sorted
             && direct.iter().zip(keys).any(|(value, key)| {
