@@ -143,7 +143,10 @@ impl CatalogSnapshot {
             clause => format!("({text}{clause})"),
         };
         let texts = partitioning.texts(parent).into_iter().enumerate().map(collated).collect();
-        let keys = Keys { texts, types };
+        let mut keys = Keys { texts, types };
+        if reader == Reader::Planner && partitioning.strategy == Strategy::Range {
+            keys.compare_bytes_as_texts();
+        }
         Ok(match bound {
             Bound::Hash { modulus, remainder } => {
                 let key = keys.texts.join(", ");
@@ -184,6 +187,21 @@ struct Keys {
 }
 
 impl Keys {
+    /// Stored ranges of `"char"` are in the order of its octal escapes, and conditions must agree with them.
+    fn compare_bytes_as_texts(&mut self) {
+        let in_c = KeyCollation::clause(Some(KeyCollation { oid: C, is_named: true, collator: None }));
+        for (text, ty) in self.texts.iter_mut().zip(&mut self.types) {
+            *ty = match ty.base() {
+                DataType::InternalChar => DataType::Text,
+                DataType::Array(element) if *element == DataType::InternalChar => {
+                    DataType::array(DataType::Text)
+                }
+                _ => continue,
+            };
+            *text = format!("(({text})::{ty}{in_c})");
+        }
+    }
+
     fn not_null(&self) -> Vec<String> {
         self.texts.iter().map(|key| format!("({key} IS NOT NULL)")).collect()
     }
