@@ -185,3 +185,46 @@ async fn a_key_to_partitions_by_regclass_still_matches() {
     saved.connect("other").await;
     assert_eq!(saved.row("select count(*) from child join p using (c)").await, "1");
 }
+
+#[tokio::test]
+async fn a_restore_follows_renamed_objects() {
+    let schema = "create sequence s; create type e as enum ('a'); create table acl (u name primary key);
+        create table t (id int default nextval('s'), v e, u name references acl);
+        create policy p on t using (exists (select from acl)); insert into t default values";
+    let mut saved = Saved::new("renamed", schema).await;
+    saved.run("drop table t").await;
+    saved
+        .run("alter sequence s rename to s2; alter type e rename to e2; alter table acl rename to acl2")
+        .await;
+    saved.run("select setval('s2', 50)").await;
+    saved.run("undrop table t").await;
+    assert_eq!(saved.row("insert into t default values returning id, pg_typeof(v)::text").await, "51 | e2");
+    saved.fails("insert into t (u) values ('nobody')", "23503").await;
+    saved.run("alter sequence s2 rename to s3; create sequence s start 100").await;
+    let told = saved.run("restore table t from PLACE into u").await;
+    assert!(told.contains("\"s\" was renamed"), "{told}");
+}
+
+#[tokio::test]
+async fn undrop_leaves_out_what_would_read_other_objects() {
+    let schema =
+        "create table p (id serial primary key); create table o (a int); create view w as select 1 a;
+        create function f(bigint) returns int language sql as 'select 1';
+        create table c (id int default f(nextval('p_id_seq')));
+        create policy both_tables on c using (exists (select from p, o));
+        create view of_table as select * from p, o; create view of_view as select * from p, w;
+        create view plain as select * from p";
+    let mut saved = Saved::new("swapped", schema).await;
+    saved.run("drop table p cascade").await;
+    saved
+        .run("alter function f rename to g; create function f(bigint) returns int language sql as 'select 2'")
+        .await;
+    saved.run("alter table o rename to former; create table o (a int)").await;
+    saved.run("drop view w; create view w as select 'x'::text a").await;
+    saved.run("undrop table p").await;
+    let views =
+        "select string_agg(viewname::text, ',' order by viewname) from pg_views where schemaname = 'public'";
+    assert_eq!(saved.row(views).await, "plain,w");
+    assert_eq!(saved.row("select count(*) from pg_policy").await, "0");
+    assert_eq!(saved.row("select count(*) from pg_attrdef where adrelid = 'c'::regclass").await, "0");
+}

@@ -58,6 +58,8 @@ pub(super) struct Choice {
 pub(super) struct Chooser<'a> {
     pub(super) old: &'a CatalogSnapshot,
     pub(super) now: &'a CatalogSnapshot,
+    /// See [`Carried::is_own`].
+    is_own: bool,
     /// What is made of one schema goes into another.
     pub(super) moved: Option<(SchemaId, SchemaId)>,
     pub(super) choice: Choice,
@@ -71,7 +73,13 @@ fn undefined(name: &str, needed_by: &str) -> SqlError {
 
 impl<'a> Chooser<'a> {
     pub(super) fn new(carried: &'a Carried, now: &'a CatalogSnapshot) -> Self {
-        Chooser { old: &carried.snapshot, now, moved: None, choice: Choice::default() }
+        Chooser {
+            old: &carried.snapshot,
+            now,
+            is_own: carried.is_own,
+            moved: None,
+            choice: Choice::default(),
+        }
     }
 
     /// A database with all that is in it. One of the name may be there while nothing is in it.
@@ -262,6 +270,7 @@ impl<'a> Chooser<'a> {
             }
         }
         self.note_what_stays_behind();
+        self.note_namesakes(into);
         self.check_default_collation(into)?;
         self.check_routines(into)
     }
@@ -280,11 +289,10 @@ impl<'a> Chooser<'a> {
         }
     }
 
-    /// The table that a foreign key can refer to here: one of the same name, with the same key.
+    /// The table that a foreign key can refer to here. It must have the same key.
     fn parent_of(&self, key: &ForeignKeyDesc, into: DatabaseId) -> Option<TableId> {
         let old = self.old.table(key.parent)?;
-        let schema = self.now.schema(into, &self.old.schema_by_id(old.schema)?.name)?.id;
-        let Some(Relation::Table(there)) = self.now.relation_in(schema, &old.name) else { return None };
+        let there = self.existing_table(old, into)?;
         let column = |table: &TableDesc, id: ColumnId| {
             let column = table.columns.iter().find(|c| c.id == id)?;
             Some((column.name.clone(), column.ty.to_string()))
@@ -292,6 +300,53 @@ impl<'a> Chooser<'a> {
         let is_same = key.referenced.iter().all(|id| column(old, *id) == column(&there, *id));
         let is_key = there.materialized.is_none() && there.key_for(key, &key.referenced).is_some();
         (is_same && is_key && there.equalities(&key.referenced) == key.equalities).then_some(there.id)
+    }
+
+    /// `true` if an object of this cluster's past is still in the database, under whatever name and schema.
+    fn survives(&self, id: u32, into: DatabaseId) -> bool {
+        let home = |catalog: &CatalogSnapshot| match catalog.table(TableId(id)) {
+            Some(table) => Some((catalog.schema_by_id(table.schema)?.database, None)),
+            None => {
+                let object = catalog.object(ObjectId(id))?;
+                Some((catalog.database_of(object)?, Some(object.kind())))
+            }
+        };
+        self.is_own && home(self.now).is_some_and(|now| now.0 == into && home(self.old) == Some(now))
+    }
+
+    /// The table that stands for one of the backup: that of its name, or else the table itself under a new name.
+    fn existing_table(&self, old: &TableDesc, into: DatabaseId) -> Option<TableRef> {
+        let schema = self.now.schema(into, &self.old.schema_by_id(old.schema)?.name);
+        match schema.and_then(|schema| self.now.relation_in(schema.id, &old.name)) {
+            Some(Relation::Table(there)) => Some(there),
+            _ => self.now.table(old.id).filter(|_| self.survives(old.id.0, into)).cloned(),
+        }
+    }
+
+    /// An object that has only got a new name. A copy of a sequence would repeat its values, and a copy of a type would not
+    /// compare with it. Functions and changed types are copied: renaming them is how users ask for that.
+    fn renamed(&self, old: &Object, into: DatabaseId) -> Option<Object> {
+        let there = self.now.object(old.id()).filter(|_| self.survives(old.id().0, into))?;
+        let fits = match (old, there) {
+            (Object::Type(old), Object::Type(there)) => {
+                types::check_same((self.old, old), (self.now, there)).is_ok()
+            }
+            _ => matches!(old, Object::Sequence(_) | Object::View(_)),
+        };
+        fits.then(|| there.clone())
+    }
+
+    /// Names the objects that were renamed since the backup, and whose names lead to others now.
+    fn note_namesakes(&mut self, into: DatabaseId) {
+        let replaced = self.choice.there.iter().filter(|(old, new)| old != new && self.survives(**old, into));
+        let notice = |(old, _): (&u32, &u32)| {
+            format!(
+                "\"{}\" was renamed: the restored objects use the one that has this name now",
+                self.name(*old)
+            )
+        };
+        let notices: Vec<String> = replaced.map(notice).collect();
+        self.choice.notices.extend(notices);
     }
 
     pub(super) fn name(&self, id: u32) -> &str {
@@ -321,8 +376,7 @@ impl<'a> Chooser<'a> {
             self.now.schema(into, name).map(|schema| schema.id)
         };
         if let Some(table) = self.old.table(TableId(needed.0)) {
-            let there = place(table.schema).and_then(|schema| self.now.relation_in(schema, &table.name));
-            let Some(Relation::Table(there)) = there else {
+            let Some(there) = self.existing_table(table, into) else {
                 return Err(undefined(&table.name, self.name(by)));
             };
             self.choice.there.insert(needed.0, there.id.0);
@@ -360,7 +414,7 @@ impl<'a> Chooser<'a> {
                 _ => None,
             },
         });
-        let Some(there) = there else { return Ok(false) };
+        let Some(there) = there.or_else(|| self.renamed(object, into)) else { return Ok(false) };
         if let (Object::Collation(old), Object::Collation(there)) = (object, &there)
             && old.locale.rules()? != there.locale.rules()?
         {

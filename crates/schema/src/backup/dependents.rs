@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 use meridian_backup::{LostPart, RestorePlan};
 use meridian_catalog::{
     Carried, CatalogSnapshot, Enabled, Landing, Object, ObjectId, Part, Relation, RoleId, TableDesc, TableId,
-    TableRef, quote_ident, virtual_table,
+    TableRef, ViewDesc, quote_ident, virtual_table,
 };
 use meridian_datum::{Datum, Result};
 use meridian_introspection::{CatalogFunction, identified, virtual_rows};
@@ -156,14 +156,44 @@ impl Dependents<'_> {
             if left_out.contains(&to) {
                 return Some(format!("it needs {}", self.describe((to, Part::Whole))));
             }
-            let (old, Part::Column(column)) = (then.table(TableId(to.0))?, part) else { return None };
+            if let Some(name) = self.passed_name(to) {
+                return Some(format!("\"{name}\" names something else now"));
+            }
+            let Part::Column(column) = part else { return None };
+            if let Some(Object::View(old)) = then.object(to) {
+                let schema = self.now.schema_by_id(old.head.schema)?;
+                let Relation::Object(Object::View(view)) = self.now.relation_in(schema.id, &old.head.name)?
+                else {
+                    return None;
+                };
+                let at = (column.0 as usize).checked_sub(1)?;
+                let ty = |view: &ViewDesc| view.columns.get(at).map(|c| c.ty.to_string());
+                return (ty(old) != ty(&view)).then(|| format!("view \"{}\" has changed", old.head.name));
+            }
+            let old = then.table(TableId(to.0))?;
             let ty =
                 |table: &TableDesc| table.columns.iter().find(|c| c.id == column).map(|c| c.ty.to_string());
-            (ty(old) != ty(self.namesake(old)?)).then(|| format!("table \"{}\" has changed", old.name))
+            let table = self.namesake(old).or_else(|| self.now.table(old.id))?;
+            (ty(old) != ty(table)).then(|| format!("table \"{}\" has changed", old.name))
         })
     }
 
-    /// A name in the statement of a part that now means another column of `table`, or another sequence.
+    /// The earlier name of an object that was renamed, if another one has taken that name.
+    fn passed_name(&self, id: ObjectId) -> Option<String> {
+        let place = |catalog: &CatalogSnapshot| match catalog.table(TableId(id.0)) {
+            Some(table) => Some((table.schema, table.name.clone())),
+            None => catalog.object(id).map(|object| (object.head().schema, object.head().name.clone())),
+        };
+        let (old, new) = (place(self.carried.snapshot())?, place(self.now)?);
+        let is_taken = match self.now.object(id) {
+            Some(Object::Routine(_)) => self.now.routines_in(old.0, &old.1).next().is_some(),
+            Some(Object::Type(_)) => self.now.type_in(old.0, &old.1).is_some(),
+            _ => self.now.relation_in(old.0, &old.1).is_some(),
+        };
+        (old != new && is_taken).then_some(old.1)
+    }
+
+    /// A name in the statement of a part that now means another column of `table`, or another object.
     fn taken_name(&self, old: &TableDesc, table: &TableDesc, part: Part, statement: &str) -> Option<String> {
         let words: Vec<&str> = statement.split(|c: char| !c.is_alphanumeric() && c != '_').collect();
         let is_named = |name: &str| match name.chars().all(|c| c.is_alphanumeric() || c == '_') {
@@ -184,7 +214,10 @@ impl Dependents<'_> {
         }
         let then = self.carried.snapshot();
         old.references().into_iter().filter(|reference| reference.from.1 == part).find_map(|reference| {
-            let head = &then.sequence(reference.to.0)?.head;
+            let Some(sequence) = then.sequence(reference.to.0) else {
+                return self.passed_name(reference.to.0).filter(|_| reference.to.0.0 != old.id.0);
+            };
+            let head = &sequence.head;
             match self.now.relation_in(head.schema, &head.name)? {
                 Relation::Object(same) if same.id() == head.id => None,
                 _ => Some(head.name.clone()),
