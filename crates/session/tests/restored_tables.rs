@@ -228,3 +228,15 @@ async fn undrop_leaves_out_what_would_read_other_objects() {
     assert_eq!(saved.row("select count(*) from pg_policy").await, "0");
     assert_eq!(saved.row("select count(*) from pg_attrdef where adrelid = 'c'::regclass").await, "0");
 }
+
+#[tokio::test]
+async fn the_function_of_a_nested_domain_must_be_the_same() {
+    let schema = "create function f(int) returns bool immutable language sql as 'select $1 > 0';
+        create domain d as int check (f(value)); create domain e as d; create table t (a e); insert into t values (1)";
+    let mut saved = Saved::new("nested-domain", schema).await;
+    saved.run("drop table t").await;
+    saved
+        .run("create or replace function f(int) returns bool immutable language sql as 'select $1 > 5'")
+        .await;
+    saved.fails("restore table t from PLACE", "42710").await;
+}

@@ -3,6 +3,8 @@
 //! A restore validates nothing. Under another function, two rows could share the entry of a unique index, violate a
 //! valid check, or lie in the wrong partition.
 
+use std::collections::BTreeSet;
+
 use meridian_datum::{Result, SqlError, SqlState};
 
 use super::choose::Chooser;
@@ -16,8 +18,17 @@ impl Chooser<'_> {
     /// Refuses an existing function with another definition, if a constraint of the restored rows reaches it.
     pub(super) fn check_routines(&self, into: DatabaseId) -> Result<()> {
         let is_type = |id: &&u32| matches!(self.old.object(ObjectId(**id)), Some(Object::Type(_)));
-        let borrowed_types = self.choice.there.keys().filter(is_type);
-        for reference in self.choice.made.iter().chain(borrowed_types).flat_map(|id| self.proofs_of(*id)) {
+        let mut open: Vec<u32> = self.choice.there.keys().filter(is_type).copied().collect();
+        // A borrowed type brings the constraints of its base type, its elements and its fields.
+        let mut borrowed_types = BTreeSet::new();
+        while let Some(id) = open.pop() {
+            if let Some(ty @ Object::Type(_)) = self.old.object(ObjectId(id))
+                && borrowed_types.insert(id)
+            {
+                open.extend(ty.references().iter().map(|reference| reference.to.0.0));
+            }
+        }
+        for reference in self.choice.made.iter().chain(&borrowed_types).flat_map(|id| self.proofs_of(*id)) {
             let Some(called @ Object::Routine(_)) = self.old.object(reference.to.0) else { continue };
             for id in &self.old.reach(called.id()).definitions {
                 let Some(object @ Object::Routine(old)) = self.old.object(*id) else { continue };
