@@ -240,3 +240,17 @@ async fn the_function_of_a_nested_domain_must_be_the_same() {
         .await;
     saved.fails("restore table t from PLACE", "42710").await;
 }
+
+#[tokio::test]
+async fn a_check_whose_constant_gets_another_oid_is_not_valid() {
+    let schema = "create table o (); create table t (c regclass check (c = 'o'::regclass)); insert into t values ('o')";
+    let mut saved = Saved::new("check-of-oid", schema).await;
+    saved.run("restore table t from PLACE into same").await;
+    saved.run("create database other").await;
+    let unproven = "select count(*) from pg_constraint where not convalidated";
+    assert_eq!(saved.row(unproven).await, "0");
+    saved.connect("other").await;
+    saved.run("create table o ()").await;
+    saved.run("restore table t from PLACE").await;
+    assert_eq!(saved.row(unproven).await, "1");
+}

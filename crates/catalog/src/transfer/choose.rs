@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use meridian_datum::{Result, SqlError, SqlState};
+use meridian_datum::{DataType, Result, SqlError, SqlState};
 
 use super::{Carried, routines, types};
 use crate::descriptor::{DatabaseDesc, TableDesc, TableRef};
@@ -14,6 +14,7 @@ use crate::object::{Object, TypeKind};
 use crate::references::{Bond, Reference};
 use crate::row_type;
 use crate::snapshot::{CatalogSnapshot, Relation};
+use crate::stored_oids;
 
 /// What is wanted of a backup.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -49,7 +50,7 @@ pub(super) struct Choice {
     pub(super) replaced: BTreeSet<u32>,
     /// Foreign keys to tables that are not there, and partitions of tables that are not wanted.
     pub(super) left_out: Vec<(TableId, Part)>,
-    /// Foreign keys to tables that are there, whose rows may be others by now, and checks under another collation.
+    /// Foreign keys to tables that are there, whose rows may be others by now, and checks that may fail here.
     pub(super) unproven: Vec<u32>,
     pub(super) notices: Vec<String>,
 }
@@ -271,8 +272,31 @@ impl<'a> Chooser<'a> {
         }
         self.note_what_stays_behind();
         self.note_namesakes(into);
+        self.doubt_checks_of_oids();
         self.check_default_collation(into)?;
         self.check_routines(into)
+    }
+
+    /// Constants of `regclass` and similar types get new oids, while the rows keep theirs. So a check may fail for them.
+    fn doubt_checks_of_oids(&mut self) {
+        let old = self.old;
+        let Choice { made, there, unproven, notices, .. } = &mut self.choice;
+        let moves = |id: ObjectId| id.0 >= FIRST_USER_OID && there.get(&id.0) != Some(&id.0);
+        let has_oids = |ty: &DataType| ty.base().is_oid_like() || ty.holds_names();
+        for table in made.iter().filter_map(|id| old.table(TableId(*id))) {
+            if !table.columns.iter().any(|column| has_oids(&column.ty)) {
+                continue;
+            }
+            for check in
+                table.checks.iter().filter(|c| c.validated && stored_oids::objects(&c.expr).any(moves))
+            {
+                unproven.push(check.oid);
+                notices.push(format!(
+                    "check \"{}\" of table \"{}\" is not valid yet: an object that it names has another oid",
+                    check.name, table.name
+                ));
+            }
+        }
     }
 
     /// Refuses what needs an extension that the database does not have.
