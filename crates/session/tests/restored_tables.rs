@@ -254,3 +254,20 @@ async fn a_check_whose_constant_gets_another_oid_is_not_valid() {
     saved.run("restore table t from PLACE").await;
     assert_eq!(saved.row(unproven).await, "1");
 }
+
+#[tokio::test]
+async fn a_sequence_that_is_behind_the_rows_is_reported() {
+    let schema = "create sequence s; create table t (id int default nextval('s'), v int);
+        insert into t (v) values (1), (2), (3)";
+    let mut saved = Saved::new("behind", schema).await;
+    let told = saved.run("restore table t from PLACE into same").await;
+    assert!(!told.contains("is behind"), "{told}");
+    saved.run("create database other").await;
+    saved.connect("other").await;
+    saved.run("create sequence s").await;
+    let told = saved.run("restore table t from PLACE").await;
+    assert!(told.contains("sequence \"s\" is behind"), "{told}");
+    saved.run("select setval('s', 100000)").await;
+    let told = saved.run("restore table t from PLACE into u").await;
+    assert!(!told.contains("is behind"), "{told}");
+}

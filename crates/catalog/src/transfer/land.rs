@@ -400,6 +400,11 @@ impl Landing {
         self.open = open.into_inner().into_iter().collect();
     }
 
+    /// The ids of the existing objects that stand for those of the backup, by their ids there.
+    pub fn borrowed(&self) -> &BTreeMap<u32, u32> {
+        &self.choice.there
+    }
+
     /// What the client that restores should know.
     pub fn notices(&self) -> &[String] {
         &self.choice.notices

@@ -17,6 +17,7 @@
 //! | `pick.rs` | which backup of a folder a statement means |
 //! | `keys.rs` | master keys, the keys of new chains, `ALTER BACKUP` |
 //! | `omissions.rs` | what is in no backup, so that a restore can say so |
+//! | `sequences.rs` | existing sequences that are behind restored rows |
 //! | `patience.rs` | how jobs wait for a store that is away |
 //! | `source.rs` | the rows of a moment |
 //! | `selection.rs` | the tables and sequences of a backup |
@@ -56,6 +57,7 @@ mod relocation;
 mod rows;
 mod schedule;
 mod selection;
+mod sequences;
 mod slices;
 mod source;
 mod tasks;
@@ -339,6 +341,7 @@ impl DdlServices {
         // What is wrong with names is said before there is a job.
         let landing = Landing::new(&carried, &load::wanted(&plan), now)?;
         landing.notices().iter().for_each(|notice| self.note(notice.clone()));
+        sequences::warn_if_behind(self, manifest, &carried, &landing, now).await?;
         omissions::notices(manifest, &plan).into_iter().for_each(|notice| self.note(notice));
         let queued = self.queued(JobWork::Restore, None, "", &self.statement_text).await?;
         let id = self.run_apart(queued, JobPhase::Restore, plan.to_bytes()).await?;
