@@ -189,7 +189,8 @@ async fn a_key_to_partitions_by_regclass_still_matches() {
 #[tokio::test]
 async fn a_restore_follows_renamed_objects() {
     let schema = "create sequence s; create type e as enum ('a'); create table acl (u name primary key);
-        create table t (id int default nextval('s'), v e, u name references acl);
+        create function ok(e) returns bool immutable language sql as 'select true';
+        create table t (id int default nextval('s'), v e check (ok(v)), u name references acl);
         create policy p on t using (exists (select from acl)); insert into t default values";
     let mut saved = Saved::new("renamed", schema).await;
     saved.run("drop table t").await;

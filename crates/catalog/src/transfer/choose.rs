@@ -60,7 +60,7 @@ pub(super) struct Chooser<'a> {
     pub(super) old: &'a CatalogSnapshot,
     pub(super) now: &'a CatalogSnapshot,
     /// See [`Carried::is_own`].
-    is_own: bool,
+    pub(super) is_own: bool,
     /// What is made of one schema goes into another.
     pub(super) moved: Option<(SchemaId, SchemaId)>,
     pub(super) choice: Choice,
@@ -358,6 +358,14 @@ impl<'a> Chooser<'a> {
             _ => matches!(old, Object::Sequence(_) | Object::View(_)),
         };
         fits.then(|| there.clone())
+    }
+
+    /// `true` if a type of the backup stands for itself under a new name.
+    pub(super) fn stays(&self, id: u32, into: DatabaseId) -> bool {
+        match self.choice.there.get(&id) {
+            Some(there) => *there == id,
+            None => self.old.object(ObjectId(id)).is_some_and(|old| self.renamed(old, into).is_some()),
+        }
     }
 
     /// Names the objects that were renamed since the backup, and whose names lead to others now.

@@ -68,7 +68,20 @@ impl Chooser<'_> {
         }
         let schema = self.now.schema(into, &self.old.schema_by_id(old.head.schema)?.name)?.id;
         let types = |r: &RoutineDesc| r.inputs().map(|p| p.ty.to_string()).collect::<Vec<_>>();
-        self.now.routines_in(schema, &old.head.name).map(|r| &**r).find(|r| types(r) == types(old))
+        // The types of its arguments may have been renamed.
+        let is_itself = |r: &RoutineDesc| {
+            self.is_own
+                && r.head.id == old.head.id
+                && r.inputs().zip(old.inputs()).all(|(new, old)| {
+                    new.ty
+                        .named_oid()
+                        .is_none_or(|oid| old.ty.named_oid() == Some(oid) && self.stays(oid, into))
+                })
+        };
+        self.now
+            .routines_in(schema, &old.head.name)
+            .map(|r| &**r)
+            .find(|r| types(r) == types(old) || is_itself(r))
     }
 }
 
