@@ -272,3 +272,13 @@ async fn a_sequence_that_is_behind_the_rows_is_reported() {
     let told = saved.run("restore table t from PLACE into u").await;
     assert!(!told.contains("is behind"), "{told}");
 }
+
+#[tokio::test]
+async fn a_shared_sequence_is_not_split_in_silence() {
+    let schema = "create table o (id serial); create table t (a int default nextval('o_id_seq'))";
+    let mut saved = Saved::new("split", schema).await;
+    saved.run("drop table t, o").await;
+    saved.run("restore table t from PLACE").await;
+    let told = saved.run("restore table o from PLACE").await;
+    assert!(told.contains("use a copy, \"o_id_seq1\""), "{told}");
+}

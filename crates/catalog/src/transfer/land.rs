@@ -237,7 +237,14 @@ impl Landing {
                 }
                 Descriptor::Object(o @ (Object::Sequence(_) | Object::View(_))) => {
                     let head = o.head_mut();
+                    let old = head.name.clone();
                     free(head.schema, &mut head.name);
+                    if new_name.is_none() && head.name != old {
+                        let name = &head.name;
+                        notices.push(format!(
+                            "\"{old}\" already exists: the restored objects use a copy, \"{name}\""
+                        ));
+                    }
                 }
                 Descriptor::Database(_) | Descriptor::Schema(_) | Descriptor::Object(_) => {}
             }
