@@ -107,7 +107,16 @@ fn equals(name: &str, ty: Option<&DataType>, parameter: usize) -> String {
     match ty {
         // Such a type has no `=`, or one that compares areas or numbers of points.
         Some(ty) if !ty.is_comparable() && ty.user_type().is_none() => {
-            format!("{name}::text = ${parameter}::{ty}::text")
+            // The column gives the parameter its type, since the session's path has no extension's types.
+            format!("{name}::text = coalesce(${parameter}, {name})::text")
+        }
+        // The `=` of these types would read the text as an oid or as an array.
+        Some(ty) if ty.names_objects() || matches!(ty, DataType::Int2Vector | DataType::OidVector) => {
+            format!("{name} = ${parameter}::{ty}")
+        }
+        // The column has cut off trailing spaces. The cast alone would cut off other characters too.
+        Some(ty @ DataType::Varchar(Some(_))) => {
+            format!("{name} = ${parameter}::text::{ty} AND rtrim({name}) = rtrim(${parameter}::text)")
         }
         // The publisher's value was rounded when it was stored here.
         Some(ty) if rounds(ty) => format!("{name} = ${parameter}::{ty}"),

@@ -253,6 +253,28 @@ async fn a_partitioned_table_without_a_key_has_one_row_changed() {
 }
 
 #[tokio::test]
+async fn an_old_value_is_read_as_its_column_reads_it() {
+    for (ty, value, other) in [
+        ("regclass", "pg_class", "pg_type"),
+        ("regconfig", "english", "simple"),
+        ("int2vector", "1 2", "1 3"),
+        ("lquery", "a.*", "b.*"),
+        ("varchar(3)", "ab   ", "ab  x"),
+    ] {
+        let create = format!("CREATE TABLE t (n int, v {ty})");
+        let mut f = Following::of(&["CREATE EXTENSION ltree", create.as_str()]).await;
+        let changes = vec![
+            Change::Insert(1, row(&["1", value])),
+            Change::Insert(1, row(&["2", value])),
+            Change::Delete(1, row(&["1", value])),
+            Change::Delete(1, row(&["2", other])),
+        ];
+        f.receive_whole(&["n", "v"], changes).await;
+        assert_eq!(run(&mut f.client, "SELECT n FROM t").await, "[n]\n2\nSELECT 1\n", "{ty}");
+    }
+}
+
+#[tokio::test]
 async fn an_update_that_changes_nothing_calls_its_triggers() {
     let mut f = Following::of(&[
         "CREATE TABLE t (id int PRIMARY KEY, calls int)",
