@@ -33,7 +33,7 @@ pub struct Remote {
 pub enum Value {
     /// NULL.
     Null,
-    /// What it was before.
+    /// Not sent. In a new row, it is what it was before.
     Unchanged,
     /// The text.
     Text(Bytes),
@@ -126,6 +126,12 @@ impl Reader {
         Ok(row)
     }
 
+    /// An old row of this kind. A key has no NULL, so the NULLs in its row stand for columns that are not sent.
+    fn old_row(&mut self, kind: u8) -> Result<Row> {
+        let sent = |value: Value| if kind == b'K' && value == Value::Null { Value::Unchanged } else { value };
+        Ok(self.row()?.into_iter().map(sent).collect())
+    }
+
     fn expect(&mut self, tag: u8) -> Result<()> {
         if self.u8()? == tag {
             Ok(())
@@ -168,8 +174,8 @@ pub fn decode(message: Bytes) -> Result<Change> {
         b'U' => {
             let table = r.u32()?;
             let old = match r.u8()? {
-                b'K' | b'O' => {
-                    let old = r.row()?;
+                kind @ (b'K' | b'O') => {
+                    let old = r.old_row(kind)?;
                     r.expect(b'N')?;
                     Some(old)
                 }
@@ -180,8 +186,8 @@ pub fn decode(message: Bytes) -> Result<Change> {
         }
         b'D' => {
             let table = r.u32()?;
-            r.u8()?;
-            Change::Delete(table, r.row()?)
+            let kind = r.u8()?;
+            Change::Delete(table, r.old_row(kind)?)
         }
         b'T' => {
             let (count, options) = (r.u32()?, r.u8()?);
@@ -213,7 +219,7 @@ mod tests {
             ([b"I\0\0\0\x07N", &row[..]].concat(), Change::Insert(7, read.clone())),
             (
                 [b"U\0\0\0\x07K", &row[..], b"N", row].concat(),
-                Change::Update(7, Some(read.clone()), read.clone()),
+                Change::Update(7, Some(vec![read[0].clone(), Value::Unchanged]), read.clone()),
             ),
             ([b"D\0\0\0\x07O", &row[..]].concat(), Change::Delete(7, read)),
             (b"T\0\0\0\x01\x03\0\0\0\x07".to_vec(), Change::Truncate { tables: vec![7], restarts: true }),

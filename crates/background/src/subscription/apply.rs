@@ -392,7 +392,7 @@ impl Applier {
                         columns.extend(sent.find(|at| !table.drawn.contains(at)));
                     }
                     let mut values: Vec<Option<Bytes>> = columns.iter().map(|at| value(&row[*at])).collect();
-                    let condition = condition(table, before)?;
+                    let condition = condition(table, old.as_ref(), &row)?;
                     let unknown = table.drawn.iter().copied().filter(|at| !finds_row(*at) && !is_key(*at));
                     let redrawn = redrawn(table, &condition, unknown.collect(), &row);
                     let set =
@@ -415,7 +415,7 @@ impl Applier {
             }
             Change::Delete(id, row) => {
                 if let Some(table) = self.wanted(id)? {
-                    let condition = condition(table, &row)?;
+                    let condition = condition(table, Some(&row), &row)?;
                     let mut sought = Sought::new(table, &condition, 0);
                     self.choose_twin(&mut sought, &condition.values).await?;
                     let sql = format!("DELETE FROM {} WHERE {}", sought.relation, sought.condition);
@@ -518,7 +518,7 @@ impl Applier {
             table.only = if own.partitioning.is_some() { "" } else { "ONLY " };
             let type_of = |name: &str| own.column_by_name(name).map(|(_, column)| column.ty.base());
             table.types = columns.iter().map(|column| type_of(&column.name)).collect();
-            table.own_key = own_key(&own, &table.remote);
+            table.own_key = own_key(&catalog, &own, &table.remote);
             table.region = SentRegion::of(&catalog, &own, &table.remote);
             table.from = known.and_then(|known| known.copied);
             table.looked_up = Some(catalog.version());

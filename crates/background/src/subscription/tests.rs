@@ -275,6 +275,31 @@ async fn an_old_value_is_read_as_its_column_reads_it() {
 }
 
 #[tokio::test]
+async fn an_old_row_with_only_its_partition_s_key_is_found_or_refused() {
+    let tables = [
+        "CREATE TABLE t (id int, v int) PARTITION BY RANGE (id)",
+        "CREATE TABLE low PARTITION OF t (PRIMARY KEY (id)) FOR VALUES FROM (0) TO (10)",
+        "CREATE TABLE high PARTITION OF t (PRIMARY KEY (id)) DEFAULT",
+        "INSERT INTO t VALUES (1, 1), (20, 2)",
+    ];
+    let changes = vec![
+        Change::Update(1, None, row(&["1", "5"])),
+        Change::Delete(1, vec![Value::Text("20".into()), Value::Unchanged]),
+    ];
+    let mut f = Following::of(&tables).await;
+    f.receive_whole(&["id", "v"], changes.clone()).await;
+    assert_eq!(f.rows().await, "(1,5)");
+
+    run(&mut f.client, "ALTER TABLE high DROP CONSTRAINT high_pkey").await;
+    // An applier learns of a new catalog with its next statement.
+    f.receive_whole(&["id", "v"], vec![Change::Insert(1, row(&["30", "3"]))]).await;
+    for change in changes {
+        let error = f.applier.apply(change, false).await.unwrap_err();
+        assert_eq!(error.state, SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE);
+    }
+}
+
+#[tokio::test]
 async fn an_update_that_changes_nothing_calls_its_triggers() {
     let mut f = Following::of(&[
         "CREATE TABLE t (id int PRIMARY KEY, calls int)",
