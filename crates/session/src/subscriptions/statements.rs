@@ -205,10 +205,23 @@ fn state(message: impl Into<String>) -> SqlError {
     SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message.into())
 }
 
-/// The tables that some publications have.
+/// The tables that some publications have. A partition is left out if one of them has a table above it, since its rows
+/// are copied and sent as that table's.
 async fn published(publisher: &mut Connection, publications: &[String]) -> Result<Vec<(String, String)>> {
     let sql = format!(
-        "SELECT DISTINCT schemaname, tablename FROM pg_catalog.pg_publication_tables WHERE pubname IN ({}) ORDER BY 1, 2",
+        "WITH RECURSIVE listed AS (
+             SELECT DISTINCT c.oid AS id, t.schemaname, t.tablename
+             FROM pg_catalog.pg_publication_tables t
+                 JOIN pg_catalog.pg_namespace n ON n.nspname = t.schemaname
+                 JOIN pg_catalog.pg_class c ON c.relnamespace = n.oid AND c.relname = t.tablename
+             WHERE t.pubname IN ({})),
+         parts AS (
+             SELECT i.inhparent, i.inhrelid FROM pg_catalog.pg_inherits i
+                 JOIN pg_catalog.pg_class c ON c.oid = i.inhrelid WHERE c.relispartition),
+         covered AS (
+             SELECT inhrelid AS id FROM parts JOIN listed ON inhparent = listed.id
+             UNION SELECT inhrelid FROM parts JOIN covered ON inhparent = covered.id)
+         SELECT schemaname, tablename FROM listed WHERE id NOT IN (SELECT id FROM covered) ORDER BY 1, 2",
         quoted_list(publications, '\'')
     );
     let rows = publisher.query(&sql).await.map_err(publisher_error)?;
