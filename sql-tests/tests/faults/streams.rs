@@ -272,6 +272,40 @@ async fn a_subscription_copies_tables_and_follows_their_changes() {
     );
 }
 
+/// Subscribes another database to the publications `a` and `b`, which `setup` makes. Its table `t` must equal the
+/// publisher's after the copy and after each change.
+async fn follow_t(name: &str, tables: &str, setup: &str, changes: &[&str]) {
+    let cluster = Cluster::start(ClusterKind::Demo, name).await;
+    let source = connect(&cluster.url(0)).await.unwrap();
+    source.batch_execute("CREATE DATABASE copy").await.unwrap();
+    let copy = connect(&cluster.url(1).replace("defaultdb", "copy")).await.unwrap();
+    for client in [&source, &copy] {
+        client.batch_execute(tables).await.unwrap();
+    }
+    source.batch_execute(setup).await.unwrap();
+    let target = format!("host=127.0.0.1 port={} user=root dbname=defaultdb", cluster.pg_port(2));
+    copy.batch_execute(&format!("CREATE SUBSCRIPTION s CONNECTION '{target}' PUBLICATION a, b"))
+        .await
+        .unwrap();
+    let all = "SELECT string_agg(t::text, ' ' ORDER BY t::text) FROM t";
+    for change in ["SELECT 1"].iter().chain(changes) {
+        source.batch_execute(change).await.unwrap();
+        let expected: Option<String> = source.query_one(all, &[]).await.unwrap().get(0);
+        eventually(&format!("the copy is {expected:?}"), Duration::from_secs(60), || async {
+            copy.query_one(all, &[]).await.unwrap().get::<_, Option<String>>(0) == expected
+        })
+        .await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_partition_that_is_also_published_through_its_root_is_copied_once() {
+    let tables = "CREATE TABLE t (id int) PARTITION BY LIST (id); CREATE TABLE part PARTITION OF t DEFAULT";
+    let setup = "INSERT INTO t VALUES (1); CREATE PUBLICATION a FOR TABLE part;
+                 CREATE PUBLICATION b FOR TABLE t WITH (publish_via_partition_root = true)";
+    follow_t("copied-once", tables, setup, &["INSERT INTO t VALUES (2)"]).await;
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_receipt_shows_its_commit_at_every_node_and_at_a_subscriber() {
     let source = Cluster::start(ClusterKind::Demo, "receipts").await;
