@@ -18,6 +18,7 @@ use meridian_catalog::{CatalogSnapshot, Excluded, IndexState, TableDesc};
 use meridian_datum::plain::ranges_overlap;
 use meridian_datum::{Datum, ResolvedFunction, Result, SqlError, SqlState, lookup_operator, to_text};
 use meridian_kv_api::{KvTxn, Locking};
+use meridian_stream::UniqueValues;
 use meridian_types::{Key, Span};
 
 use crate::context::Statement;
@@ -237,6 +238,47 @@ impl Exclusion {
 
     fn entries(&self, rows: &[TableRow]) -> Result<Vec<Entry>> {
         rows.iter().filter_map(|row| self.entry(row).transpose()).collect()
+    }
+
+    /// Notes in `order` that an update must follow those whose old rows conflict with its new one, since a subscriber
+    /// checks the constraint after each row.
+    pub(crate) fn order_updates(
+        &self,
+        stmt: &Statement,
+        (old, new): (&[TableRow], &[TableRow]),
+        order: &mut [UniqueValues],
+    ) -> Result<()> {
+        if self.excluded.timing() != Timing::Immediate {
+            return Ok(());
+        }
+        // The old entries with their places in the index, whatever their regions are.
+        let mut freed: Vec<(Key, Entry)> = Vec::new();
+        let mut taken: Vec<(usize, Vec<Datum>)> = Vec::new();
+        for (at, rows) in old.iter().zip(new).enumerate() {
+            // The check of the constraint reports a row that can have no entry.
+            let [before, after] = [rows.0, rows.1].map(|row| self.entry(row).ok().flatten());
+            if before.as_ref().map(|entry| &entry.1) == after.as_ref().map(|entry| &entry.1) {
+                continue;
+            }
+            if let Some(entry) = before {
+                order[at].free(entry.0.clone());
+                freed.push((self.writer.bare_key(&entry.1)?, entry));
+            }
+            taken.extend(after.map(|(_, values)| (at, values)));
+        }
+        freed.sort_unstable_by(|a, b| a.0.cmp(&b.0));
+        for (at, values) in taken {
+            let own = self.writer.bare_key(&values)?;
+            let (below, above) = freed.split_at(freed.partition_point(|other| other.0 < own));
+            let is_near = |other: &&(Key, Entry)| self.conflicts(&values, &other.1.1);
+            let near = below.iter().rev().take_while(is_near).chain(above.iter().take_while(is_near));
+            for (_, (key, other)) in near {
+                if self.operators_hold(stmt, &values, other)? {
+                    order[at].take(key.clone());
+                }
+            }
+        }
+        Ok(())
     }
 
     /// Whether a row that is not there yet may be added.

@@ -48,6 +48,16 @@ impl UniqueValues {
         }
         values
     }
+
+    /// Notes that the update gives up a key.
+    pub fn free(&mut self, key: Key) {
+        self.frees.push(key);
+    }
+
+    /// Notes that the update must follow the one that gives up a key.
+    pub fn take(&mut self, key: Key) {
+        self.takes.push(key);
+    }
 }
 
 impl RowChange {

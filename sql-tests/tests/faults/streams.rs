@@ -307,6 +307,21 @@ async fn a_partition_that_is_also_published_through_its_root_is_copied_once() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn updates_arrive_in_an_order_that_keeps_exclusion_constraints() {
+    let tables = "CREATE TABLE t (id int PRIMARY KEY, r int4range, s int4range,
+                                  EXCLUDE USING gist (r WITH &&), EXCLUDE USING gist (s WITH -|-))";
+    let setup = "INSERT INTO t SELECT g, int4range(2 * g, 2 * g + 2), int4range(3 * g, 3 * g + 1)
+                 FROM generate_series(1, 2) g;
+                 CREATE PUBLICATION a FOR TABLE t; CREATE PUBLICATION b";
+    let changes = [
+        "UPDATE t SET r = int4range(lower(r) + 1, upper(r) + 1)",
+        "UPDATE t SET r = int4range(10 - upper(r), 10 - lower(r))",
+        "UPDATE t SET s = int4range(lower(s) + 2, upper(s) + 2)",
+    ];
+    follow_t("exclusive", tables, setup, &changes).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_receipt_shows_its_commit_at_every_node_and_at_a_subscriber() {
     let source = Cluster::start(ClusterKind::Demo, "receipts").await;
     let copy = Cluster::start(ClusterKind::Demo, "receipts-subscriber").await;

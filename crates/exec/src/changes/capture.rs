@@ -30,11 +30,11 @@ type Step<'a> = (Option<&'a [Datum]>, Option<&'a [Datum]>);
 
 impl<'a> Written<'a> {
     /// The changes in an order in which a subscriber can apply them one by one.
-    fn steps(self, writer: &TableWriter) -> Vec<Step<'a>> {
+    fn steps(self, stmt: &Statement, writer: &TableWriter) -> Result<Vec<Step<'a>>> {
         let (old, new) = match self {
-            Written::Inserted(rows) => return rows.iter().map(|row| (None, Some(&row[..]))).collect(),
-            Written::Deleted(rows) => return rows.iter().map(|row| (Some(&row[..]), None)).collect(),
-            Written::Updated([old], [new]) => return vec![(Some(old), Some(new))],
+            Written::Inserted(rows) => return Ok(rows.iter().map(|row| (None, Some(&row[..]))).collect()),
+            Written::Deleted(rows) => return Ok(rows.iter().map(|row| (Some(&row[..]), None)).collect()),
+            Written::Updated([old], [new]) => return Ok(vec![(Some(&old[..]), Some(&new[..]))]),
             Written::Updated(old, new) => (old, new),
         };
         // Meridian checks unique values at the end of the statement, and a subscriber after each row.
@@ -46,12 +46,15 @@ impl<'a> Written<'a> {
             };
             UniqueValues::of(keys.map(|index| [old, new].map(|row| value(index, row))))
         };
-        let values: Vec<UniqueValues> = old.iter().zip(new).map(values).collect();
+        let mut values: Vec<UniqueValues> = old.iter().zip(new).map(values).collect();
+        for exclusion in &writer.exclusions {
+            exclusion.order_updates(stmt, (old, new), &mut values)?;
+        }
         let (whole, split) = order_updates(&values);
         let deletes = split.iter().map(|at| (Some(&old[*at][..]), None));
         let updates = whole.iter().map(|at| (Some(&old[*at][..]), Some(&new[*at][..])));
         let inserts = split.iter().map(|at| (None, Some(&new[*at][..])));
-        deletes.chain(updates).chain(inserts).collect()
+        Ok(deletes.chain(updates).chain(inserts).collect())
     }
 
     fn is_sent_by(self, route: &Route) -> bool {
@@ -110,10 +113,8 @@ impl Statement {
             }
         }
         let Some(log) = &writer.log else { return Ok(()) };
-        Box::pin(
-            self.log_steps(log, Some(&writer.primary), rows.steps(writer), &|route| rows.is_sent_by(route)),
-        )
-        .await
+        let steps = rows.steps(self, writer)?;
+        Box::pin(self.log_steps(log, Some(&writer.primary), steps, &|route| rows.is_sent_by(route))).await
     }
 
     /// With the table's `primary` index, the log may lie in the directory of a row.
