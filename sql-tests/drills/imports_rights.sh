@@ -15,7 +15,10 @@ step 1 start --leave-behind
 says 'functions and views would get its privileges, such as SUPERUSER'
 sql "$shop" -c 'GRANT chief TO app'
 given=(--leave-behind --role chief=old_chief)
+sql "$shop" -c 'GRANT helpdesk TO pg_monitor'
 step 0 check "${given[@]}"
+says 'the membership of the built-in role pg_monitor in role helpdesk'
+sql "$shop" -c 'REVOKE helpdesk FROM pg_monitor'
 says 'stays behind: index public.by_body has a key of more than'
 step 0 start "${given[@]}"
 is_true "$copy" "SELECT pg_has_role('app', 'old_chief', 'MEMBER') AND NOT pg_has_role('app', 'chief', 'MEMBER')"

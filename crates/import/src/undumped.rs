@@ -54,6 +54,11 @@ fn queries(major: u32) -> Vec<String> {
         "SELECT DISTINCT format('the disabled triggers of constraint %I on table %s', conname, tgrelid::regclass)
          FROM pg_trigger JOIN pg_constraint c ON c.oid = tgconstraint WHERE contype <> 't' AND tgenabled <> 'O'"
             .to_owned(),
+        // The copy of the roles has only the memberships of users' roles.
+        format!(
+            "SELECT DISTINCT format('the membership of the built-in role %s in role %s', member::regrole, roleid::regrole)
+             FROM pg_auth_members WHERE roleid >= {FIRST_USER_OID} AND pg_get_userbyid(member) ~ '^pg_'"
+        ),
         // A failed concurrent build can leave one.
         "SELECT format('the invalid index %s, which refuses duplicates', indexrelid::regclass)
          FROM pg_index JOIN pg_class c ON c.oid = indexrelid
