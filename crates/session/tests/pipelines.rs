@@ -248,3 +248,20 @@ async fn a_custom_setting_may_have_the_letters_of_any_identifier() {
     run_block(&mut s, "set app.état = 7").await;
     assert_eq!(value(&mut s, "show app.état").await, "7");
 }
+
+#[tokio::test]
+async fn a_failed_commit_undoes_a_final_discard_temp() {
+    let world = World::new().await;
+    let mut s = shop(&world).await;
+    run_block(&mut s, "create table c (id int references a initially deferred)").await;
+    run_block(&mut s, "create temp table kept as select 7").await;
+    let mut sink = TextSink::default();
+    for (sql, is_last) in [("insert into c values (9)", false), ("discard temp", true)] {
+        s.parse("", sql, &[]).await.unwrap();
+        s.bind("", "", NO_PARAMS).await.unwrap();
+        s.expect_sync(is_last);
+        s.execute("", 0, &mut sink).await.unwrap();
+    }
+    assert_eq!(s.sync(&mut sink).await.unwrap_err().state.code(), "23503");
+    assert_eq!(value(&mut s, "table kept").await, "7");
+}

@@ -325,8 +325,9 @@ impl Session {
                 "DISCARD SEQUENCES"
             }
             Discard::Temp => {
-                let in_block = self.txn.is_block() || self.txn.has_more;
-                match self.temporary.as_mut().filter(|_| in_block) {
+                // The commit of a pipeline may fail for a statement before this one.
+                let may_roll_back = self.txn.is_block() || self.txn.has_more || self.txn.attempt.has_run;
+                match self.temporary.as_mut().filter(|_| may_roll_back) {
                     // The rows are kept, so that ROLLBACK can restore the tables.
                     Some(temporary) => temporary.restore(None),
                     None => self.discard_temporary(),
