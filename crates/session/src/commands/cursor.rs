@@ -80,7 +80,7 @@ impl Session {
         if !hold && !self.txn.is_block() {
             return Err(only_in_block("DECLARE CURSOR"));
         }
-        if self.portals.get(name).is_some() {
+        if self.portals.get(name).is_some() || self.txn.cursor_rows(&self.portals, name).is_some() {
             return Err(duplicate_portal(name));
         }
         let (begun, plan) = (self.begin(query, params).await?, plan_of_cursor(query));
