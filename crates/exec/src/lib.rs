@@ -106,7 +106,7 @@ pub use foreign_keys::{Deferred, DeferredMark};
 pub use fragment::{TaskHost, TaskServices, role_of_work, serve_fragment};
 pub use kv_error::{is_ambiguous, is_retry, sql_error, transact_sql};
 pub use lent::CatalogNames;
-pub use locking::{lock_span, lock_table};
+pub use locking::{lock_span, lock_table, lock_table_start};
 pub use majority::needs_majority;
 pub use memory::{MemoryAccount, MemoryLimits, Reservation};
 pub use node_memory::{Holding, NodeMemory, ProcessMemory};

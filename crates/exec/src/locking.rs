@@ -52,6 +52,17 @@ pub async fn lock_table(statement: &Statement, table: &TableDesc, locking: Locki
     Ok(())
 }
 
+/// Locks the place before a table's first row. This conflicts with [`lock_table`], but with no lock of a row.
+#[boxed]
+pub async fn lock_table_start(statement: &Statement, table: &TableDesc, locking: Locking) -> Result<()> {
+    if statement.txn.id().is_none() {
+        return lock_table(statement, table, locking).await;
+    }
+    let mut span = Prefix::of(&statement.catalog, table, &table.primary)?.span();
+    span.end = Span::point(&span.start).end;
+    statement.wait(lock_span(&*statement.txn, span, locking)).await.map(drop)
+}
+
 /// Locks all keys of a span and the gaps between them. Returns the number of keys.
 #[boxed]
 pub async fn lock_span(txn: &dyn KvTxn, span: Span, locking: Locking) -> Result<usize, KvError> {

@@ -72,6 +72,18 @@ async fn a_read_only_block_locks_a_table_until_it_ends() {
 }
 
 #[tokio::test]
+async fn a_mode_below_share_stops_a_strong_lock_and_no_writer() {
+    for mode in ["access share", "row share", "row exclusive", "share update exclusive"] {
+        let (_world, [mut tool, mut app, mut other]) = three().await;
+        run(&mut app, "insert into item values (1); set lock_timeout = '5s'").await;
+        run(&mut tool, &format!("begin; lock item in {mode} mode")).await;
+        run(&mut app, "insert into item values (2)").await;
+        run(&mut app, "update item set name = 'x' where id = 1").await;
+        assert!(run_block(&mut other, "begin; lock item nowait").await.contains("55P03"), "{mode}");
+    }
+}
+
+#[tokio::test]
 async fn a_read_only_block_at_read_committed_sees_later_commits() {
     let (_world, [mut tool, mut app, _]) = three().await;
     run(&mut app, "begin read only; table item").await;

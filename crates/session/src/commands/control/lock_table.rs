@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use meridian_catalog::TableRef;
 use meridian_datum::SqlError;
-use meridian_exec::{Statement, lock_table};
+use meridian_exec::{Statement, lock_table, lock_table_start};
 use meridian_kv_api::{LockWait, Locking, ReadLock, ReadWriteOptions, Reads};
 use meridian_services::unattended::write_placeholder;
 
@@ -40,16 +40,18 @@ impl Session {
                 }
             }
         }
-        // A weak lock of a transaction that only reads must stop no writer.
-        if awaits_writers || !self.txn.modes.read_only || self.txn.attempt.kv_read_only {
-            for table in tables {
+        for table in tables {
+            if awaits_writers {
                 lock_table(&statement, table, locking).await?;
+            } else if !self.txn.modes.read_only || self.txn.attempt.kv_read_only {
+                // A mode below SHARE stops no writer. In a transaction that only reads, not even one that locks ranges.
+                lock_table_start(&statement, table, locking).await?;
             }
         }
         drained.locked();
         let locked = tables.iter().map(|table| table.id.into()).collect();
         crate::carry::keep_in_place(&mut self.client, &mut self.txn, locked).await?;
-        self.txn.guards.note_lock_table(tables);
+        self.txn.guards.note_lock_table(if awaits_writers { tables } else { &[] });
         statement.deferred.footprint(|footprint| footprint.table_locks += tables.len() as u64);
         Ok("LOCK TABLE")
     }

@@ -247,7 +247,7 @@ impl Guards {
             })
     }
 
-    /// Records a LOCK TABLE.
+    /// Records a LOCK TABLE, with the tables whose writers it stops.
     pub(crate) fn note_lock_table(&mut self, tables: &[TableRef]) {
         self.has_table_locks = true;
         self.named.extend(tables.iter().map(|table| table.id));
