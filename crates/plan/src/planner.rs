@@ -444,6 +444,7 @@ fn finish(
         planned.writes_in_with |= planned.ctes.iter().any(has_write);
     }
     planned.wire_types.params.clone_from(&params.domains);
+    planned.wire_types.modified.clone_from(&params.modified);
     planned.param_types = params.finish()?;
     planned.needs = effects.take_needs().into();
     planned.notices = effects.take_notices();

@@ -12,6 +12,8 @@ use crate::logical::{ColId, Rel};
 pub struct WireTypes {
     /// Parameters that are cast to a domain. Drivers choose a codec by the domain's oid.
     pub(crate) params: Vec<(usize, DataType)>,
+    /// See [`WireTypes::modified_param`].
+    pub(crate) modified: Vec<(usize, DataType)>,
     /// Columns of times, with their precision.
     columns: Vec<(usize, DataType)>,
 }
@@ -27,12 +29,19 @@ impl WireTypes {
         };
         let columns =
             query.columns.iter().enumerate().filter_map(|(at, c)| Some((at, detailed(c)?))).collect();
-        WireTypes { params: Vec::new(), columns }
+        WireTypes { columns, ..WireTypes::default() }
     }
 
     /// The type to describe for a parameter whose values have the type `planned`.
     pub fn param(&self, at: usize, planned: &DataType) -> DataType {
         listed(&self.params, at).unwrap_or(planned).clone()
+    }
+
+    /// The base type, with its modifier, of the domain that has given a parameter its type. A value is input of that
+    /// domain: the fields of an interval say what its numbers count, and no cast cuts a string that is too long.
+    #[inline]
+    pub fn modified_param(&self, at: usize) -> Option<&DataType> {
+        listed(&self.modified, at)
     }
 
     /// The type by which a result column of the type `planned` is encoded. As in PostgreSQL, a domain has its base's.

@@ -265,3 +265,21 @@ async fn a_failed_commit_undoes_a_final_discard_temp() {
     assert_eq!(s.sync(&mut sink).await.unwrap_err().state.code(), "23503");
     assert_eq!(value(&mut s, "table kept").await, "7");
 }
+
+#[tokio::test]
+async fn a_bound_value_is_input_of_the_domain_that_types_it() {
+    let world = World::new().await;
+    let mut s = world.session().await;
+    run_block(&mut s, "create domain code as varchar(2); create domain days as interval day").await;
+    run_block(&mut s, "create table stay (length days)").await;
+    let params = BindParams { parameters: &[Some(&b"300"[..])], ..NO_PARAMS };
+    s.parse("", "insert into stay values ($1)", &[]).await.unwrap();
+    s.bind("", "", params).await.unwrap();
+    s.execute("", 0, &mut TextSink::default()).await.unwrap();
+    sync(&mut s).await;
+    assert_eq!(value(&mut s, "table stay").await, "300 days");
+
+    let params = BindParams { parameters: &[Some(&b"abc"[..])], ..NO_PARAMS };
+    s.parse("", "select $1::code", &[]).await.unwrap();
+    assert_eq!(s.bind("", "", params).await.unwrap_err().state.code(), "22001");
+}

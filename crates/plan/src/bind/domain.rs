@@ -34,6 +34,7 @@ impl Binder<'_> {
         at: u32,
     ) -> Result<Expr> {
         let base = to.base();
+        self.params.note_domain(&expr, &base);
         let context = super::types::fitting_context(&expr, &base, context);
         let input = match array_beneath(to) {
             Some(array) => self.make_domain(expr, array, context, at)?,

@@ -27,6 +27,8 @@ pub(crate) struct Params {
     positions: Vec<u32>,
     /// The parameters that got their type from a cast to a domain, with that domain.
     pub(crate) domains: Vec<(usize, DataType)>,
+    /// The parameters that got their type from a domain whose base type has a modifier, with that base type.
+    pub(crate) modified: Vec<(usize, DataType)>,
 }
 
 impl Params {
@@ -60,6 +62,15 @@ impl Params {
             && !matches!(to, DataType::Array(_))
         {
             self.domains.push((*index, to.clone()));
+        }
+    }
+
+    /// Records a value that is about to become one of a domain over `base`.
+    pub(super) fn note_domain(&mut self, value: &Expr, base: &DataType) {
+        if let Expr::Param { index, ty: DataType::Unknown } = value
+            && *base != base.without_modifier()
+        {
+            self.modified.push((*index, base.clone()));
         }
     }
 

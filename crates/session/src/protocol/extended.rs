@@ -4,9 +4,11 @@ use std::sync::Arc;
 
 use async_trait::boxed;
 use meridian_catalog::CatalogSnapshot;
-use meridian_datum::{CodePage, DataType, Datum, SqlError, SqlState, client_text, parse_binary, parse_text};
+use meridian_datum::{
+    CastContext, CodePage, DataType, Datum, SqlError, SqlState, cast, client_text, parse_binary, parse_text,
+};
 use meridian_plan::session::SessionStatement;
-use meridian_plan::{ParsedStatement, StatementPlan};
+use meridian_plan::{ParsedStatement, PlannedStatement, StatementPlan};
 
 use crate::api::{BindParams, Flow, Format, ResultSink, RowDescription, StatementDescription};
 use crate::cache::CachedPlan;
@@ -277,7 +279,7 @@ impl Session {
         } else {
             let catalog = self.snapshot();
             meridian_datum::interruptible(usize::MAX, || {
-                self.client.decode_params(&catalog, &self.txn, types, bind)
+                self.client.decode_params(&catalog, &self.txn, &plan.planned, bind)
             })?
         };
         let rows = plan.rows_as(bind.result_formats);
@@ -451,9 +453,10 @@ impl Client {
         &mut self,
         catalog: &Arc<CatalogSnapshot>,
         txn: &Txn,
-        types: &[DataType],
+        planned: &PlannedStatement,
         bind: BindParams<'_>,
     ) -> Result<Vec<Datum>, SqlError> {
+        let types = &planned.param_types;
         if bind.parameter_formats.len() > 1 && bind.parameter_formats.len() != types.len() {
             let message = format!(
                 "bind message has {} parameter formats but {} parameters",
@@ -489,11 +492,19 @@ impl Client {
                 }
                 _ => None,
             };
-            out.push(match (recoded.as_deref().or(*value), format) {
+            let modified = planned.wire_types.modified_param(i);
+            // Only the modifiers of times, which their values lack, bear on how a text is read.
+            let read_as = modified.filter(|base| base.of_values() != **base).unwrap_or(ty);
+            let value = match (recoded.as_deref().or(*value), format) {
                 (None, _) => Datum::Null,
                 (Some(bytes), Format::Binary) => parse_binary(bytes, ty)?,
-                (Some(bytes), Format::Text) => parse_text(&eval, client_text(bytes)?, ty)?,
-            });
+                (Some(bytes), Format::Text) => parse_text(&eval, client_text(bytes)?, read_as)?,
+            };
+            if let Some(base) = modified {
+                // The plan fits the value, but its cast may be one that cuts.
+                cast(&eval, value.clone(), ty, base, CastContext::Assignment)?;
+            }
+            out.push(value);
         }
         if eval.has_told_time() && txn.is_idle() {
             self.clock.told.get_or_insert(now);

@@ -52,6 +52,12 @@ impl Session {
         }
         let mut plan = self.current_plan(&prepared)?;
         let wanted = plan.planned.param_types.clone();
+        // The plan checks a parameter's domain, so its value needs only the base type.
+        let bases: Vec<DataType> = wanted
+            .iter()
+            .enumerate()
+            .map(|(at, ty)| plan.planned.wire_types.modified_param(at).unwrap_or(ty).base())
+            .collect();
         if let Some((explain, parsed)) = explain.zip(prepared.parsed.as_ref()) {
             plan = Arc::new(self.plan(&Arc::new(explain.of(parsed)?), &wanted)?);
         }
@@ -63,8 +69,6 @@ impl Session {
                 args.len()
             )));
         }
-        // The plan checks a parameter's domain, so its value needs only the base type.
-        let bases: Vec<DataType> = wanted.iter().map(DataType::base).collect();
         let refused = types.iter().zip(&bases).position(|(from, to)| {
             *from != DataType::Unknown && !can_cast(from, to, CastContext::Assignment)
         });
