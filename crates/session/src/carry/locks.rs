@@ -76,7 +76,7 @@ async fn secure_locks(session: &mut Session) -> Result<()> {
         return Ok(());
     }
     if !is_listed {
-        return keep_in_place(&mut session.client, &mut session.txn, tables).await;
+        return keep_in_place(&mut session.client, &mut session.txn, tables, Impact::READS).await;
     }
     let Some(catalog) = t.attempt.lease.as_ref().map(|lease| lease.committed()) else { return Ok(()) };
     let is_moving =
@@ -92,18 +92,23 @@ async fn secure_locks(session: &mut Session) -> Result<()> {
     own_statement(session)?.lock_held_successors(&tables, first).await
 }
 
-/// Makes drops, changes of type and rewrites of these tables wait for the transaction, whose locks could not follow.
+/// Makes the changes with this impact on the tables wait for the transaction, whose locks could not follow.
 pub(crate) async fn keep_in_place(
     client: &mut Client,
     txn: &mut Txn,
     mut tables: Vec<ObjectId>,
+    impact: Impact,
 ) -> Result<()> {
     // A fixed snapshot outlives no rewrite anyway.
     let t = txn.open().filter(|t| t.attempt.carry.is_on && reads_committed(client, t));
     let Some(t) = t else { return Ok(()) };
-    tables.retain(|id| t.attempt.carry.locks.iter().all(|known| !known.need.objects.lock().contains(id)));
+    for known in &t.attempt.carry.locks {
+        if impact.without(known.need.impact) == Impact::NONE {
+            tables.retain(|id| !known.need.objects.lock().contains(id));
+        }
+    }
     if !tables.is_empty() {
-        let reliance = rely(client, txn, Impact::READS, tables).await?;
+        let reliance = rely(client, txn, impact, tables).await?;
         txn.attempt.carry.locks.push(reliance);
     }
     Ok(())

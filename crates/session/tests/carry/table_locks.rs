@@ -84,6 +84,17 @@ async fn a_mode_below_share_stops_a_strong_lock_and_no_writer() {
 }
 
 #[tokio::test]
+async fn a_locked_table_is_neither_dropped_nor_renamed() {
+    for change in ["drop table item", "alter table item rename to thing"] {
+        let (_world, [mut tool, mut app, _]) = three().await;
+        run(&mut app, "begin; lock item").await;
+        run(&mut tool, "set lock_timeout = '200ms'").await;
+        assert!(run_block(&mut tool, change).await.contains("55P03"), "{change}");
+        assert_eq!(value(&mut app, "select count(*) from item").await, "0");
+    }
+}
+
+#[tokio::test]
 async fn a_read_only_block_at_read_committed_sees_later_commits() {
     let (_world, [mut tool, mut app, _]) = three().await;
     run(&mut app, "begin read only; table item").await;

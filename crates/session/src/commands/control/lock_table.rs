@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use meridian_catalog::TableRef;
+use meridian_catalog::{Impact, TableRef};
 use meridian_datum::SqlError;
 use meridian_exec::{Statement, lock_table, lock_table_start};
 use meridian_kv_api::{LockWait, Locking, ReadLock, ReadWriteOptions, Reads};
@@ -50,7 +50,9 @@ impl Session {
         }
         drained.locked();
         let locked = tables.iter().map(|table| table.id.into()).collect();
-        crate::carry::keep_in_place(&mut self.client, &mut self.txn, locked).await?;
+        // DROP TABLE and RENAME spoil no read, and wait only for writers.
+        let impact = Impact::READS | Impact::WRITES;
+        crate::carry::keep_in_place(&mut self.client, &mut self.txn, locked, impact).await?;
         self.txn.guards.note_lock_table(if awaits_writers { tables } else { &[] });
         statement.deferred.footprint(|footprint| footprint.table_locks += tables.len() as u64);
         Ok("LOCK TABLE")
