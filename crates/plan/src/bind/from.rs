@@ -394,6 +394,7 @@ impl Binder<'_> {
                 self.draft.size.inline(rel)?;
                 self.copy_with_new_cols(rel, cols)
             }
+            CteSource::Correlated(with) => self.read_correlated(with, name, parent),
             CteSource::Work { index, depth } => {
                 if *depth != self.nesting.subquery_depth() {
                     return Err(super::recursive::within(name, "a subquery").at(at));

@@ -41,6 +41,7 @@ mod composite;
 mod computed_rights;
 mod constructs;
 mod copy;
+mod correlated_with;
 mod current_of;
 mod ddl;
 mod declared;

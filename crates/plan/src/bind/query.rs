@@ -100,7 +100,8 @@ impl Binder<'_> {
             }
             self.with(with, &mut scope, q)?;
         }
-        self.query_body(q, &scope, consumer)
+        let bound = self.query_body(q, &scope, consumer)?;
+        Ok(self.with_correlated_rows(bound, &scope))
     }
 
     fn query_body(
@@ -396,12 +397,15 @@ impl Binder<'_> {
     }
 
     /// Decides whether to inline a common table expression. As in PostgreSQL, the default is to inline one that is
-    /// referenced once and has no side effects. A correlated read is always inlined, because its rows vary.
+    /// referenced once and has no side effects. The rows of a correlated one vary, so they are not stored.
     fn cte_source(&mut self, mut bound: BoundQuery, cte: &ast::Cte, uses: usize) -> CteSource {
         let writes = bound.rel.has_modify();
         let volatile =
             !bound.rel.may_copy() || bound.rel.any(&|rel| matches!(rel, Rel::Lock { is_limited: true, .. }));
         let correlated = !bound.rel.free_cols().is_empty() || bound.rel.reads_outer_work();
+        if correlated && !writes && !self.draft.inlines_ctes && !bound.rel.may_move() {
+            return self.correlated_with(bound, uses);
+        }
         let inline = match cte.materialized {
             Some(ast::CteAsMaterialized::Materialized) => false,
             Some(ast::CteAsMaterialized::NotMaterialized) if !matches!(bound.rel, Rel::Recursive(_)) => {

@@ -142,7 +142,8 @@ impl Binder<'_> {
             cols,
             types,
         };
-        Ok(BoundQuery { rel: Rel::Recursive(Box::new(recursive)), columns: out })
+        let bound = BoundQuery { rel: Rel::Recursive(Box::new(recursive)), columns: out };
+        Ok(self.with_correlated_rows(bound, &scope))
     }
 }
 

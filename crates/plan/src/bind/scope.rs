@@ -64,6 +64,8 @@ pub(crate) enum CteSource {
     Materialized { index: usize },
     /// Copied into each reference, with new column ids.
     Inline { rel: Box<Rel>, cols: Vec<ColId> },
+    /// Run once for each run of the query that has the WITH list.
+    Correlated(Box<super::correlated_with::CorrelatedWith>),
     /// The work table of a recursive query. It may be referenced only at subquery depth `depth`.
     Work { index: usize, depth: usize },
     /// A write without RETURNING, which cannot be read.

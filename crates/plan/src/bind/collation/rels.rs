@@ -217,7 +217,7 @@ impl Binder<'_> {
         match source {
             CteSource::Materialized { index } => self.copy_collations(&self.draft.ctes[*index].cols(), cols),
             CteSource::Work { index, .. } => self.copy_collations(&self.draft.collations.bases[index], cols),
-            CteSource::Inline { .. } | CteSource::NoRows => {}
+            CteSource::Inline { .. } | CteSource::Correlated(_) | CteSource::NoRows => {}
         }
     }
 
