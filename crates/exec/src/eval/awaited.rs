@@ -15,6 +15,7 @@ use meridian_introspection::{AdvisoryCall, CatalogFunction};
 use meridian_plan::Expr;
 use smallvec::SmallVec;
 
+use super::subquery::runs_with_calls;
 use super::{Resolved, Row, domain};
 use crate::context::{Ctx, Statement};
 use crate::ops::{advisory, sessions, slots};
@@ -28,7 +29,7 @@ pub(super) fn is_call(e: &Expr) -> bool {
     match e {
         Expr::Session { function, .. } => function.is_awaited(),
         Expr::Routine { .. } | Expr::Shared { .. } => true,
-        Expr::Subquery(s) => s.is_volatile,
+        Expr::Subquery(s) => runs_with_calls(s),
         Expr::Domain { rules, .. } => domain::any_check(rules, calls),
         _ => false,
     }
@@ -120,7 +121,7 @@ fn walk<'f>(
     }
     Either::Right(Box::pin(async move {
         match e {
-            Expr::Subquery(s) if s.is_volatile => {
+            Expr::Subquery(s) if runs_with_calls(s) => {
                 let value = Box::pin(ctx.answer(s, row)).await?;
                 ctx.stmt.end_series();
                 answers.add(&**s, row, rows, value);

@@ -8,6 +8,7 @@
 mod awaited;
 mod computed;
 mod domain;
+mod expansions;
 mod guards;
 mod inputs;
 mod membership;

@@ -12,6 +12,7 @@ use meridian_tuning::Variant;
 use smallvec::SmallVec;
 
 use super::Scope;
+use super::expansions::is_expansion;
 use super::membership::{SHORT, is_membership};
 use super::rows::Constructor;
 
@@ -95,6 +96,7 @@ impl Scope<'_> {
             _ if self.resolved.covers(e) => {
                 self.answer(super::subquery::address(e), row).unwrap_or_else(|| self.any_form(e, row))
             }
+            Expr::Call { function, args } if is_expansion(function, args) => self.expansion(function, args),
             Expr::Call { function, args } if args.len() == 2 => {
                 self.binary(function, &args[0], &args[1], row)
             }

@@ -169,6 +169,7 @@ pub(crate) struct SubqueryCache {
     /// The subqueries whose answers here hold for a step of a recursive query, or for a run of an enclosing subquery.
     transient: Mutex<HashSet<usize>>,
     pub(super) arrays: ArrayCache,
+    pub(super) expansions: super::expansions::Expansions,
     pub(crate) recursions: ops::SharedRecursions,
 }
 
@@ -242,6 +243,12 @@ fn inputs_of(s: &Subquery) -> SmallVec<[&Expr; 4]> {
     inputs
 }
 
+/// `true` if answering a subquery makes volatile calls, in it or on the left side of its comparison.
+pub(super) fn runs_with_calls(s: &Subquery) -> bool {
+    s.is_volatile
+        || matches!(&s.kind, SubqueryKind::Any(c) | SubqueryKind::All(c) if c.left.iter().any(Expr::is_volatile))
+}
+
 /// How many rows decide the answer.
 fn rows_needed(s: &Subquery) -> usize {
     match s.kind {
@@ -302,7 +309,7 @@ impl<'e> Asked<'e> {
     fn look(&mut self, e: &'e Expr) -> bool {
         let mut calls = false;
         match e {
-            Expr::Subquery(s) if s.is_volatile => calls = true,
+            Expr::Subquery(s) if runs_with_calls(s) => calls = true,
             Expr::Subquery(s) => self.subqueries.push((&**s, Guards::default())),
             Expr::Const(..) | Expr::Column { .. } | Expr::Param { .. } | Expr::Outer { .. } => {}
             other => {

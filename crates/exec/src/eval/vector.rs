@@ -227,6 +227,10 @@ impl Scope<'_> {
 
     /// The passing rows of a view, numbered as in its home.
     fn filter_view(&self, condition: &Expr, view: View<'_>) -> Result<Vec<u32>> {
+        // A row's other operands must see the setting that this row has made.
+        if condition.any(&mut crate::later_formats::is_set_config) {
+            return self.eval.interruptible(|| self.filter_row_by_row(condition, view));
+        }
         match self.vectorised(view.len(), || self.filter_parts(condition, view))? {
             Some(rows) => Ok(rows),
             None => self.eval.interruptible(|| self.filter_row_by_row(condition, view)),
@@ -300,7 +304,7 @@ impl Scope<'_> {
                 }))
             }
             // A large value that is only a step on the way is made for one row at a time, and not for a column of them.
-            Expr::Call { args, .. } if len > 1 && args.iter().any(Expr::expands) => {
+            Expr::Call { args, .. } if len > 1 && args.iter().any(|a| a.expands() && !is_constant(a)) => {
                 self.without_kernel(e, view)
             }
             Expr::Call { function, args } if is_cheaper_for_all(function, args, view) => {
