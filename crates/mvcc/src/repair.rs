@@ -4,7 +4,7 @@
 //!   begin a filling -> check that the page is cached -> read its marks -> read those slots -> keep the new page
 //! ```
 //! Invariant: a write before the first step has marked the old page, and a later one marks the new page through the
-//! filling. In any other order a write could do neither.
+//! filling. In any other order a write could do neither. A repair reads no key outside the span of its scan.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -35,7 +35,11 @@ pub(crate) fn repair(
     };
     let Some(filling) = filling else { return Ok(None) };
     planted::pause();
-    let changes = early.unwrap_or_else(|| old.changes());
+    // After a split a page reaches into another shard, whose hidden versions the marks of this read do not describe.
+    let asked = read.span.bounds();
+    let changes = early
+        .unwrap_or_else(|| old.changes())
+        .filter(|changes| changes.iter().all(|(_, span)| asked.contains_span(span)));
     planted::pause();
     // After a miss the old page stays, so that a reader's thread can repair it.
     let renewed = changes.map(|changes| renew(reader, &old, &changes, read)).transpose()?.flatten();

@@ -133,3 +133,28 @@ fn a_repair_reads_only_the_marked_slots() {
     let exists = [0, 99, 100, 102, 255].map(|key: u8| kept.get(&[key]).map(|value| value.is_some()));
     assert_eq!(exists, [false, true, true, true, true].map(Some));
 }
+
+/// The page is older than a split at the key 120. Only the right shard knows that its version is hidden.
+#[test]
+fn a_repair_does_not_show_the_hidden_versions_of_another_shard() {
+    let store = Store::loaded();
+    assert!(store.scans_right(store.now(), 999));
+    let (mark, mut batch) = (ts(store.now() + 1), WriteBatch::new());
+    crate::hide_version(&mut batch, &[200], mark, mark, Some(&b"hidden"[..]));
+    store.engine.write(batch, Durability::Buffered).unwrap();
+    let stored = version::encode(&[200], mark);
+    store.pages.written(std::iter::once(&stored[..]), |row, _| row.push(200));
+    store.commit(10, true);
+
+    let (left, at) = (Span::ALL.ending_at(Some(Key::new(vec![120]))), ts(store.now()));
+    let options =
+        ScanOptions { span: &left, at, reverse: false, limit_rows: 999, limit_bytes: 1 << 20, marks: None };
+    let (rows, _) = KeptRows::new(&store, at, None, None).unwrap().scan(&options).unwrap();
+    assert_eq!(rows, scan(&store.engine, &options).unwrap().rows);
+
+    let marks = crate::Marks { shown: [(mark, None)].into(), settled: ts(0) };
+    let right = Span::new(Key::new(vec![120]), None);
+    let options = ScanOptions { span: &right, marks: Some(&marks), ..options };
+    let (rows, _) = KeptRows::new(&store, at, Some(&marks), None).unwrap().scan(&options).unwrap();
+    assert_eq!(rows, scan(&store.engine, &options).unwrap().rows);
+}
