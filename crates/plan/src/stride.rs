@@ -52,6 +52,9 @@ struct Places<'a> {
     /// Further places that only draw keys. They matter if the statement also looks at a sequence.
     draws: usize,
     observes_draws: bool,
+    /// Further places that may read a setting. They matter if rows give a setting their own values.
+    lookups: usize,
+    sets_by_row: bool,
     calls_routine: bool,
     /// A LIMIT may leave rows unasked.
     has_limit: bool,
@@ -62,20 +65,29 @@ struct Places<'a> {
 impl Places<'_> {
     /// Notes expressions that are evaluated together for each row. Returns `true` if they count.
     fn note<'e>(&mut self, exprs: impl IntoIterator<Item = &'e Expr>, may_be_defaults: bool) -> bool {
-        let (mut counts, mut draws) = (false, false);
+        let (mut counts, mut draws, mut looks_up) = (false, false, false);
         let mut look = |e: &Expr| {
             match e {
                 Expr::Session { function: CatalogFunction::NextValue, .. } => draws = true,
+                Expr::Session { function: CatalogFunction::CurrentSetting, .. } => looks_up = true,
                 Expr::Session { function, .. } if function.is_volatile() => {
                     self.observes_draws |= function.is_about_sequences();
+                    self.sets_by_row |= *function == CatalogFunction::SetConfig && !e.is_row_independent();
                     counts = true;
                 }
-                Expr::Routine { routine, args } if routine.desc.volatility == RoutineVolatility::Volatile => {
-                    let makes_key = may_be_defaults
-                        && args.iter().all(Expr::is_row_independent)
-                        && self.snapshot.reach(routine.desc.head.id).only_reads();
-                    self.calls_routine |= !makes_key;
-                    (counts, draws) = (counts || !makes_key, draws || makes_key);
+                Expr::Routine { routine, .. } if routine.desc.volatility != RoutineVolatility::Immutable => {
+                    let reach = self.snapshot.reach(routine.desc.head.id);
+                    let takes_row = !e.is_row_independent();
+                    self.observes_draws |= reach.shares_session_state;
+                    self.sets_by_row |= reach.shares_session_state && takes_row;
+                    if routine.desc.volatility == RoutineVolatility::Volatile {
+                        let makes_key = may_be_defaults && !takes_row && reach.only_reads();
+                        self.calls_routine |= !makes_key;
+                        (counts, draws) = (counts || !makes_key, draws || makes_key);
+                    } else {
+                        // A stable function sees none of the statement's writes, but it sees the session's state.
+                        (counts, looks_up) = (counts || reach.shares_session_state, true);
+                    }
                 }
                 Expr::Unplanned(u) => self.visit(&u.rel),
                 _ => {}
@@ -87,6 +99,7 @@ impl Places<'_> {
         }
         self.count += usize::from(counts);
         self.draws += usize::from(draws && !counts);
+        self.lookups += usize::from(looks_up && !counts);
         counts
     }
 
@@ -98,6 +111,10 @@ impl Places<'_> {
             Rel::Limit { limit, .. } => self.has_limit |= limit.is_some(),
             Rel::Function { function, .. } if is_volatile_routine(function) => {
                 (self.count, self.calls_routine) = (self.count + 1, true);
+                let snapshot = self.snapshot;
+                self.observes_draws |= function.any(&|f| {
+                    matches!(f, SetFunction::Routine(r) if snapshot.reach(r.desc.head.id).shares_session_state)
+                });
             }
             _ => rel.for_each_own_expr(&mut |e| _ = self.note([e], false)),
         }
@@ -133,13 +150,16 @@ impl Stride {
             count: 0,
             draws: 0,
             observes_draws: false,
+            lookups: 0,
+            sets_by_row: false,
             calls_routine: false,
             has_limit: false,
             is_in_write: false,
         };
         ctes.iter().chain([rel]).for_each(|rel| places.visit(rel));
         let draws = if places.observes_draws { places.draws } else { 0 };
-        match places.count + draws {
+        let lookups = if places.sets_by_row { places.lookups } else { 0 };
+        match places.count + draws + lookups {
             2.. if places.is_in_write => Stride::WrittenRows,
             2.. => Stride::Rows,
             _ if places.has_limit && places.calls_routine => Stride::Rows,

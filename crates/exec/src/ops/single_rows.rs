@@ -28,7 +28,14 @@ pub(super) fn input_of_calls<'a, 'e>(
 ) -> Result<BoxOperator<'a>> {
     let mut exprs = exprs.into_iter();
     if ctx.stmt.takes_single_rows() {
-        return if exprs.any(Expr::has_effects) { single_rows(ctx, input) } else { build(ctx, input) };
+        let mut shares_state = |e: &Expr| match e {
+            Expr::Routine { routine, .. } => {
+                ctx.stmt.catalog.reach(routine.desc.head.id).shares_session_state
+            }
+            _ => false,
+        };
+        let takes_turns = exprs.any(|e| e.has_effects() || e.any(&mut shares_state));
+        return if takes_turns { single_rows(ctx, input) } else { build(ctx, input) };
     }
     let (built, mut writes) =
         (build(ctx, input)?, |e: &Expr| matches!(e, Expr::Routine { .. }) && e.is_volatile());
