@@ -240,7 +240,7 @@ fn plan_explainable(
             ddl_statement(ctx, binder, bound)
         }
         Syntax::Explain { options, statement } => explain(ctx, parsed, statement, options),
-        Syntax::Command(Command::Declare { query, .. }) => plan(ctx, query),
+        Syntax::Command(Command::Declare { query, .. }) => cursor_query(ctx, query),
         Syntax::Command(Command::Refused(error)) => Err(error.clone()),
         // These may read or rewrite rows.
         Syntax::Command(
@@ -654,6 +654,16 @@ fn has_writes(syntax: &Syntax) -> bool {
     ctes.any(|c| matches!(*c.query.body, E::Insert(_) | E::Update(_) | E::Delete(_) | E::Merge(_)))
 }
 
+/// Plans the query of a cursor, which must not write.
+fn cursor_query(ctx: &PlanContext<'_>, query: &ParsedStatement) -> Result<PlannedStatement> {
+    let planned = plan(ctx, query)?;
+    if planned.tag != CommandTag::Select || has_writes(&query.syntax) {
+        let message = "DECLARE CURSOR must not contain data-modifying statements in WITH";
+        return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message));
+    }
+    Ok(planned)
+}
+
 /// `DECLARE CURSOR`: the query's plan, to be run as rows are fetched.
 fn declare(
     ctx: &PlanContext<'_>,
@@ -662,11 +672,7 @@ fn declare(
     query: &ParsedStatement,
     as_of: Option<AsOf>,
 ) -> Result<PlannedStatement> {
-    let inner = reading(plan(ctx, query)?, as_of)?;
-    if inner.tag != CommandTag::Select || has_writes(&query.syntax) {
-        let message = "DECLARE CURSOR must not contain data-modifying statements in WITH";
-        return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message));
-    }
+    let inner = reading(cursor_query(ctx, query)?, as_of)?;
     if (options.scroll == Some(true) || options.hold) && !inner.is_read_only && !inner.writes_by_calls {
         let how = if options.hold {
             "DECLARE CURSOR WITH HOLD ... FOR UPDATE/SHARE"
