@@ -40,8 +40,8 @@ pub enum Need {
     Superuser(&'static str),
     /// The same, or to be a member of all these predefined roles.
     Member(&'static str, &'static [&'static str]),
-    /// To be among the readers of a virtual table.
-    Virtual(std::sync::Arc<meridian_catalog::VirtualTable>),
+    /// To be among the readers of a virtual table. Within a view, the named owner must be, and not the caller.
+    Virtual(std::sync::Arc<meridian_catalog::VirtualTable>, Option<String>),
     /// What another role has to be allowed: the owner of a materialized view, whose query runs as that role.
     Of(String, Box<Need>),
     /// The needs of a query that reads another time. They name objects of that time's catalog.
@@ -134,7 +134,13 @@ fn check_all(needs: &[Need], who: &Authority, snapshot: &CatalogSnapshot, databa
 
 impl Need {
     fn is_for_others(&self) -> bool {
-        matches!(self, Need::Of(..) | Need::At(..) | Need::Rows(Access { owner: Some(_), .. }))
+        matches!(
+            self,
+            Need::Of(..)
+                | Need::At(..)
+                | Need::Virtual(_, Some(_))
+                | Need::Rows(Access { owner: Some(_), .. })
+        )
     }
 
     /// Refuses a SECURITY DEFINER routine in a read of the past. It may look its caller up in rows, and would then lend
@@ -177,11 +183,14 @@ impl Need {
             }
             Need::At(moment, needs) => check_all(needs, who, moment.catalog(), database),
             Need::Lookup => Ok(()),
-            Need::Virtual(table) if table.readers.include(who, snapshot) => Ok(()),
-            Need::Virtual(table) => Err(permission_denied(
-                if table.is_view && table.schema != "meridian" { "view" } else { "table" },
-                table.name,
-            )),
+            Need::Virtual(table, owner) => {
+                let owner = owner.as_ref().map(|owner| Authority::of(snapshot, owner, database, true));
+                if table.readers.include(owner.as_ref().unwrap_or(who), snapshot) {
+                    return Ok(());
+                }
+                let kind = if table.is_view && table.schema != "meridian" { "view" } else { "table" };
+                Err(permission_denied(kind, table.name))
+            }
             Need::Superuser(_) if who.is_superuser() => Ok(()),
             Need::Superuser(what) => {
                 let message = format!("permission denied for {what}");

@@ -176,7 +176,7 @@ impl UsedRights {
                 self.add(catalog, access.owner.as_deref().unwrap_or(role), rights.chain(usage));
             }
             Need::Of(other, need) => self.note_need(catalog, other, need),
-            Need::Superuser(_) | Need::Member(..) | Need::Virtual(_) | Need::At(..) | Need::Lookup => {}
+            Need::Superuser(_) | Need::Member(..) | Need::Virtual(..) | Need::At(..) | Need::Lookup => {}
         }
     }
 

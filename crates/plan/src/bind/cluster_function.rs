@@ -20,7 +20,8 @@ impl Binder<'_> {
         if let Some(v) = virtual_table("meridian", name).filter(|_| args.is_empty())
             && matches!(v.source, VirtualSource::Cluster(_))
         {
-            self.note_virtual_read(&v);
+            // A function is called with the caller's rights, also within a view.
+            self.note_virtual_read(&v, None);
             let outputs = v.columns.iter().map(|c| (Arc::<str>::from(c.name), c.ty.clone())).collect();
             return Ok((SetFunction::Virtual(v), Vec::new(), outputs));
         }

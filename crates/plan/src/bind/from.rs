@@ -310,9 +310,10 @@ impl Binder<'_> {
     }
 
     /// Records the privileges needed to read a virtual table, whether it is named as a table or as a function.
-    pub(super) fn note_virtual_read(&mut self, v: &Arc<VirtualTable>) {
+    /// `owner` is the role that needs them in place of the caller.
+    pub(super) fn note_virtual_read(&mut self, v: &Arc<VirtualTable>, owner: Option<String>) {
         if v.readers != meridian_catalog::Readers::All {
-            self.effects.needs.push(Need::Virtual(v.clone()));
+            self.effects.needs.push(Need::Virtual(v.clone(), owner));
         }
     }
 
@@ -332,7 +333,7 @@ impl Binder<'_> {
         version: PostgresVersion,
         alias: Option<&ast::TableAlias>,
     ) -> Result<FromItem> {
-        self.note_virtual_read(v);
+        self.note_virtual_read(v, self.acting_as.clone());
         let cols = self.draft.new_cols(v.columns.len());
         let value = |shown: &ShownColumn| {
             let from = v.columns[shown.column].ty.clone();

@@ -99,7 +99,7 @@ impl Tables<'_> {
         for need in planned.needs.all() {
             match need {
                 Need::Rows(rows) => self.object(rows.object),
-                Need::Virtual(table) => {
+                Need::Virtual(table, _) => {
                     self.names.insert(format!("{}.{}", table.schema, table.name));
                 }
                 _ => {}

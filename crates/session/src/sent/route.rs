@@ -274,7 +274,7 @@ fn may_visit(client: &Client, catalog: &CatalogSnapshot, planned: &PlannedStatem
         && (!client.settings.effective().forbids_writes || catalog.has(meridian_types::Gate::Sql5))
         && planned.as_of.is_none()
         && !matches!(&planned.plan, StatementPlan::Explain(explain) if !explain.analyze)
-        && !planned.needs.all().iter().any(|need| matches!(need, Need::Virtual(_) | Need::At(..)))
+        && !planned.needs.all().iter().any(|need| matches!(need, Need::Virtual(..) | Need::At(..)))
 }
 
 /// A lone statement goes to its tenant's leader in this region, or else to the region of its rows.
