@@ -173,7 +173,7 @@ fn null_offset(which: &str) -> SqlError {
 fn check_distance(value: &Datum, which: &str) -> Result<()> {
     let is_negative = match value {
         Datum::Null => return Err(null_offset(which)),
-        Datum::Numeric(n) => *n < Decimal::from(0i64),
+        Datum::Numeric(n) => n.is_nan() || *n < Decimal::from(0i64),
         Datum::Float8(f) => *f < 0.0 || f.is_nan(),
         Datum::Interval(i) => *i < Interval::default(),
         other => panic!("{other:?} is no distance"),

@@ -126,6 +126,15 @@ pub(super) fn range_types(key: &DataType) -> Result<(DataType, DataType)> {
     })
 }
 
+fn reads_only_outer_columns(offset: &Expr, scope: &Scope<'_>) -> bool {
+    let is_outer = |col: ColId| {
+        let mut outer = std::iter::successors(scope.parent, |level| level.parent);
+        !scope.from.cols().contains(col) && outer.any(|level| level.from.cols().contains(col))
+    };
+    let cols = offset.cols();
+    cols.iter().all(is_outer)
+}
+
 fn is_nan(distance: &Expr) -> bool {
     match distance {
         Expr::Const(Datum::Text(text), DataType::Unknown) => text.trim().eq_ignore_ascii_case("nan"),
@@ -453,7 +462,7 @@ impl Binder<'_> {
         let offset = |b: &mut Self, e: &ast::Expr| -> Result<Expr> {
             let at = position(e);
             let bound = b.expr(e, &mut Cx::new(cx.scope, Clause::WindowDefinition))?;
-            if !bound.cols().is_empty() {
+            if !reads_only_outer_columns(&bound, cx.scope) {
                 let unit = match unit {
                     FrameUnit::Rows => "ROWS",
                     FrameUnit::Groups => "GROUPS",
@@ -521,6 +530,7 @@ impl Binder<'_> {
         };
         let (compared, distance_type) = range_types(&key.ty())?;
         let is_time = matches!(key.ty(), DataType::Time | DataType::Plain(_));
+        let has_infinities = matches!(key.ty(), DataType::Float4 | DataType::Float8 | DataType::Numeric(_));
         let key = match key.ty() {
             DataType::Plain(_) => crate::collated::call(&TIMETZ_PLACE, vec![key.clone()], compared.clone()),
             DataType::Time => {
@@ -539,7 +549,9 @@ impl Binder<'_> {
                 let message = "invalid preceding or following size in window function";
                 return Err(SqlError::new(SqlState::INVALID_PRECEDING_OR_FOLLOWING_SIZE, message));
             }
-            let is_endless = is_infinite(&distance);
+            // A parameter, a subquery or an outer column may turn out to be infinite.
+            let unknown = (has_infinities && distance.as_const().is_none()).then(|| distance.clone());
+            let is_endless = unknown.is_some() || is_infinite(&distance);
             if is_time {
                 distance = crate::collated::call(&TIMETZ_DISTANCE, vec![distance], compared.clone());
             }
@@ -554,7 +566,12 @@ impl Binder<'_> {
                 };
                 let (opposite, outermost) =
                     (infinity(self, symbol == "-")?, infinity(self, is_start == *descending)?);
-                let branches = vec![(self.operator("=", key.clone(), opposite, 0)?, outermost)];
+                let mut cancels = self.operator("=", key.clone(), opposite, 0)?;
+                if let Some(distance) = unknown {
+                    let endless = infinity(self, true)?;
+                    cancels = Expr::And(vec![cancels, self.operator("=", distance, endless, 0)?]);
+                }
+                let branches = vec![(cancels, outermost)];
                 edge = Expr::Case { branches, otherwise: Box::new(edge), ty: compared.clone() };
             }
             out.push(edge);

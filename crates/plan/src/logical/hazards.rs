@@ -8,7 +8,7 @@ use meridian_datum::Volatility;
 
 use super::{Rel, Unplanned};
 use crate::expr::Expr;
-use crate::physical::{FrameBound, SetFunction};
+use crate::physical::SetFunction;
 
 /// A set of the constants below.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -137,13 +137,6 @@ impl Rel {
             Rel::Get(get) => all = Hazards::LOCK.when(get.for_update),
             Rel::Modify(_) => all = Hazards::LOCK,
             Rel::Function { function, .. } => all = function.hazards(),
-            Rel::Window { functions, .. } => {
-                for bound in functions.iter().flat_map(|(_, call)| [&call.frame.start, &call.frame.end]) {
-                    if let FrameBound::Preceding(offset) | FrameBound::Following(offset) = bound {
-                        all = all.with(offset.hazards());
-                    }
-                }
-            }
             _ => {}
         }
         self.for_each_own_expr(&mut |e| all = all.with(e.hazards()));

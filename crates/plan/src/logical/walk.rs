@@ -179,7 +179,7 @@ impl Rel {
             Rel::Window { functions, .. } => {
                 for (_, w) in functions {
                     w.args.iter().for_each(&mut *f);
-                    w.filter.iter().for_each(&mut *f);
+                    w.filter.iter().chain(w.frame.offsets()).for_each(&mut *f);
                 }
             }
             Rel::Limit { limit, offset, .. } => {
@@ -242,7 +242,7 @@ impl Rel {
             Rel::Window { functions, .. } => {
                 for (_, w) in functions {
                     w.args.iter_mut().for_each(&mut *f);
-                    w.filter.iter_mut().for_each(&mut *f);
+                    w.filter.iter_mut().chain(w.frame.offsets_mut()).for_each(&mut *f);
                 }
             }
             Rel::Limit { limit, offset, .. } => {

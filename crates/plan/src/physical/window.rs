@@ -82,6 +82,23 @@ pub struct WindowFrame {
     pub exclusion: FrameExclusion,
 }
 
+impl WindowFrame {
+    /// The offsets of its start and its end. They read no column of the window's rows, but may read outer ones.
+    pub(crate) fn offsets(&self) -> impl Iterator<Item = &Expr> {
+        [&self.start, &self.end].into_iter().filter_map(|bound| match bound {
+            FrameBound::Preceding(offset) | FrameBound::Following(offset) => Some(offset),
+            _ => None,
+        })
+    }
+
+    pub(crate) fn offsets_mut(&mut self) -> impl Iterator<Item = &mut Expr> {
+        [&mut self.start, &mut self.end].into_iter().filter_map(|bound| match bound {
+            FrameBound::Preceding(offset) | FrameBound::Following(offset) => Some(offset),
+            _ => None,
+        })
+    }
+}
+
 /// Rows around the current one that a frame leaves out.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub enum FrameExclusion {
