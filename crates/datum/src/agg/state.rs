@@ -1,5 +1,6 @@
 //! The states and their transitions.
 
+use std::cmp::Ordering;
 use std::sync::Arc;
 
 use crate::agg::ordered::{Standing, pick, stand};
@@ -246,6 +247,16 @@ fn keep(best: &mut Datum, new: Datum, better: impl Fn(&Datum, &Datum) -> bool) {
     }
 }
 
+/// `true` if `new` becomes the least or greatest value. Of equals such as 1.0 and 1.00, PostgreSQL keeps the later.
+fn replaces(new: &Datum, old: &Datum, better: Ordering) -> bool {
+    let has_forms = matches!(
+        new,
+        Datum::Numeric(_) | Datum::Float4(_) | Datum::Float8(_) | Datum::Interval(_) | Datum::Array(_)
+    );
+    let order = new.cmp(old);
+    order == better || (has_forms && order.is_eq())
+}
+
 fn fold(all: &mut Datum, value: &Datum, join: ScalarFn) -> Result<()> {
     if all.is_null() {
         *all = value.clone();
@@ -368,12 +379,12 @@ impl AggregateFn {
             }
             (State::Folded(all, join), v) => fold(all, v, *join)?,
             (State::Min(least), v) => {
-                if least.is_null() || v < least {
+                if least.is_null() || replaces(v, least, Ordering::Less) {
                     *least = v.clone();
                 }
             }
             (State::Max(greatest), v) => {
-                if greatest.is_null() || v > greatest {
+                if greatest.is_null() || replaces(v, greatest, Ordering::Greater) {
                     *greatest = v.clone();
                 }
             }
@@ -441,8 +452,12 @@ impl AggregateFn {
             }
             (State::Pairs(a), State::Pairs(b)) => **a = a.merged(**b)?,
             (State::Folded(a, join), State::Folded(b, _)) => fold(a, b, *join)?,
-            (State::Min(a), State::Min(b)) => keep(a, b.clone(), |new, old| new < old),
-            (State::Max(a), State::Max(b)) => keep(a, b.clone(), |new, old| new > old),
+            (State::Min(a), State::Min(b)) => {
+                keep(a, b.clone(), |new, old| replaces(new, old, Ordering::Less))
+            }
+            (State::Max(a), State::Max(b)) => {
+                keep(a, b.clone(), |new, old| replaces(new, old, Ordering::Greater))
+            }
             (State::And(a), State::And(Some(b))) => *a = Some(a.unwrap_or(true) & b),
             (State::Or(a), State::Or(Some(b))) => *a = Some(a.unwrap_or(false) | b),
             (State::BitAnd(a), State::BitAnd(Some(b))) => *a = Some(a.map_or(*b, |a| a & b)),
