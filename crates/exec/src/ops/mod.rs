@@ -163,11 +163,16 @@ pub(crate) fn build<'a>(ctx: Ctx<'a>, plan: &'a Plan) -> Result<BoxOperator<'a>>
         Some(op) => op,
         None => make(ctx, plan)?,
     };
+    Ok(observed(ctx, plan, op))
+}
+
+/// Adds the checks of tests and the counts of EXPLAIN ANALYZE to a plan's operator.
+fn observed<'a>(ctx: Ctx<'a>, plan: &'a Plan, op: BoxOperator<'a>) -> BoxOperator<'a> {
     let op = CheckedOp::above(op, plan);
-    Ok(match &ctx.stmt.stats {
+    match &ctx.stmt.stats {
         None => op,
         Some(stats) => Box::new(measured::MeasuredOp::new(op, plan, stats)),
-    })
+    }
 }
 
 /// Starts an operator at this node.
@@ -236,7 +241,10 @@ pub(crate) fn make<'a>(ctx: Ctx<'a>, plan: &'a Plan) -> Result<BoxOperator<'a>> 
         }
         Op::CteScan { index } => match ctx.stmt.distribution.assignment() {
             Some(task) => task.input(ctx.stmt, *index, &plan.types)?,
-            None => Box::new(source::CteScanOp::new(ctx, *index)),
+            None => match recursive::lazy_cte(ctx, *index) {
+                Some(op) => op,
+                None => Box::new(source::CteScanOp::new(ctx, *index)),
+            },
         },
         Op::RecursiveUnion(union) if union.is_shared => {
             Box::new(recursive::SharedRecursionOp::new(ctx, union, &plan.types))

@@ -3,8 +3,8 @@
 //! Each run of the step is gathered before its rows go on, since the next run reads them; between two runs the operator
 //! rests, so that a query that needs only the first rows of an endless recursion ends.
 //!
-//! A recursive query within a correlated subquery is read many times. Its readers share one computation, which goes on
-//! only when a reader has seen all rows so far.
+//! A recursive query within a correlated subquery, or with several readers, is read many times.
+//! Its readers share one computation, which goes on only when a reader has seen all rows so far.
 
 use std::collections::HashMap;
 use std::fmt;
@@ -12,6 +12,7 @@ use std::sync::Arc;
 
 use meridian_datum::{Batch, DataType, Result, SqlError};
 use meridian_plan::physical::RecursiveUnion;
+use meridian_plan::{Expr, Operator as Op, Plan};
 use parking_lot::Mutex;
 
 use super::distinct::Deduplicator;
@@ -197,6 +198,27 @@ impl Progress {
         self.rest = rest;
         Ok(true)
     }
+}
+
+/// A reading of a WITH query that is just a recursion. It may be endless, so it runs only as far as its readers go.
+/// `None` for other queries, and in a statement whose writes or calls could change the later rows.
+pub(super) fn lazy_cte(ctx: Ctx<'_>, index: usize) -> Option<BoxOperator<'_>> {
+    let stmt = ctx.stmt;
+    if !stmt.planned.is_read_only || stmt.planned.has_effects || stmt.planned.runs_routines {
+        return None;
+    }
+    shared_reading(Ctx { stmt, outer: &[], work: None }, &stmt.planned.ctes[index])
+}
+
+fn shared_reading<'a>(ctx: Ctx<'a>, plan: &'a Plan) -> Option<BoxOperator<'a>> {
+    let op: BoxOperator<'a> = match &plan.op {
+        Op::RecursiveUnion(union) => Box::new(SharedRecursionOp::new(ctx, union, &plan.types)),
+        Op::Project { input, exprs } if exprs.iter().all(|e| matches!(e, Expr::Column { .. })) => {
+            super::project_all(ctx, shared_reading(ctx, input)?, exprs)
+        }
+        _ => return None,
+    };
+    Some(super::observed(ctx, plan, op))
 }
 
 /// One reading of a shared recursive query.
