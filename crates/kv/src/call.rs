@@ -483,7 +483,7 @@ impl Core {
                     }
                     let detail = "no replica of a shard is where it should be";
                     tries.pause(self, detail).await.map_err(Failure::GaveUp)?;
-                    return Err(Failure::Moved);
+                    return self.search_new_members(shard, tries).await;
                 }
                 SearchResult::SomeMissing | SearchResult::NoLeader => self.suspects.note_no_leader(shard),
             }
@@ -497,7 +497,7 @@ impl Core {
                     () = Box::pin(self.await_leader(shard)) => return Ok(()),
                 };
                 if outdated.map_err(Failure::GaveUp)? {
-                    return Err(Failure::Moved);
+                    return self.search_new_members(shard, tries).await;
                 }
                 // The shard may have been merged away without an update of the map. With one member down, that yields
                 // `SomeMissing` instead of `NoReplica`.
@@ -510,6 +510,24 @@ impl Core {
             }
             tries.pause(self, "a shard has no leader").await.map_err(Failure::GaveUp)?;
         }
+        Ok(())
+    }
+
+    /// Goes on with a search whose shard is outdated. [`Failure::Moved`] aborts a transaction that has locks there, but
+    /// those locks still stand if only the members have changed.
+    async fn search_new_members(&self, shard: &Shard, tries: &mut Tries) -> Result<(), Failure> {
+        let old = &shard.descriptor;
+        let current = self.router.shard(&old.span.start).filter(|current| {
+            let new = &current.descriptor;
+            new.group == old.group && new.span == old.span && new.generation > old.generation
+        });
+        let Some(current) = current.filter(|_| self.passes_locks()) else { return Err(Failure::Moved) };
+        // The cached leader may be the one that has just failed.
+        if let Some(leader) = current.leader() {
+            current.not_leader(leader);
+        }
+        self.search(&current, tries).await?;
+        shard.set_leader(self.leader_or_guess(&current));
         Ok(())
     }
 
