@@ -175,6 +175,12 @@ impl Core {
             let writes = buffer.into_writes().map(|(key, value)| Write { key, value }).collect();
             self.commit_writes(id, writes, &read, (bounds, reads), wait_limits).await.map(Some)
         };
+        // A split may have moved some locks, and only a `Rollback` follows them.
+        if let Err(KvError::Retry { reason: RetryReason::LocksLost | RetryReason::Wounded(_) }) = &result
+            && self.passes_locks()
+        {
+            self.roll_back(id, read);
+        }
         self.roll_back(id, unanswered);
         result
     }

@@ -10,6 +10,7 @@ mod fill;
 mod load;
 mod member_reads;
 mod merges;
+mod moved_locks;
 mod moves;
 mod one_round;
 mod overlay;

@@ -544,6 +544,9 @@ impl Replica {
         let leader = self.leader_mut();
         let Some(state) = leader.txns.remove(&txn) else { return };
         leader.wounds.note(txn, &reason);
+        if let Some(heir) = state.heir {
+            leader.unclaimed.insert(txn, heir);
+        }
         leader.fences.retain(|(_, owner)| *owner != txn);
         for (load, id, work) in leader.behind_loads.extract_if(.., |(l, _, w)| *l == txn || w.txn().id == txn)
         {
@@ -615,7 +618,7 @@ impl Replica {
 
     pub(crate) fn rollback(&mut self, id: RequestId, txn: TxnId, cx: &mut Step<'_>) {
         let phase = self.leader_mut().txns.get(&txn).map(|t| t.phase);
-        let answer = self.news_of(&txn).unwrap_or(Ok(Response::Done));
+        let answer = self.news_for_rollback(&txn).unwrap_or(Ok(Response::Done));
         if answer.is_ok() && matches!(phase, Some(Phase::Active | Phase::Voted { .. })) {
             self.drop_txn(txn, cx);
         }

@@ -300,6 +300,8 @@ pub(crate) struct Leader {
     pub(crate) last_slot: Slot,
     pub(crate) locks: LockTable,
     pub(crate) wounds: crate::wounds::Wounds,
+    /// The right half of the last split, for each transaction that has ended here before its gateway knew of that half.
+    pub(crate) unclaimed: BTreeMap<TxnId, crate::passing::Heir>,
     pub(crate) txns: BTreeMap<TxnId, Txn>,
     pub(crate) next_number: u64,
     pub(crate) in_flight: BTreeMap<Slot, InFlight>,
@@ -373,6 +375,7 @@ impl Leader {
             txns: BTreeMap::new(),
             next_number: 1,
             wounds: Default::default(),
+            unclaimed: BTreeMap::new(),
             in_flight: BTreeMap::new(),
             overlay: Overlay::default(),
             recent: Recent::new(Timestamp::MAX),

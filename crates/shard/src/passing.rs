@@ -194,6 +194,7 @@ impl Replica {
             "a holder is left behind"
         );
         leader.locks.narrow_to(left);
+        leader.unclaimed.clear();
         let record = encode(txns.into_iter().map(|(txn, locks)| {
             let state = leader.txns.get_mut(&txn).expect("only registered transactions can move");
             state.heir = Some(Heir::Proposed);
@@ -204,12 +205,21 @@ impl Replica {
 
     /// The answer that tells a gateway where else its transaction has locks, if it does not know yet.
     pub(crate) fn news_of(&self, txn: &TxnId) -> Option<Result<Response, ShardError>> {
-        Some(match self.leader.as_ref()?.txns.get(txn)?.heir.as_ref()? {
+        self.leader.as_ref()?.txns.get(txn)?.heir.as_ref().map(|heir| self.news(heir))
+    }
+
+    /// The same for a transaction that may have been aborted here. Its other locks would stay until they expire.
+    pub(crate) fn news_for_rollback(&self, txn: &TxnId) -> Option<Result<Response, ShardError>> {
+        self.news_of(txn).or_else(|| self.leader.as_ref()?.unclaimed.get(txn).map(|heir| self.news(heir)))
+    }
+
+    fn news(&self, heir: &Heir) -> Result<Response, ShardError> {
+        match heir {
             Heir::Proposed => Err(ShardError::Overloaded),
             Heir::Created(right) => {
                 Ok(Response::Split { left: self.state.descriptor.clone(), right: (**right).clone() })
             }
-        })
+        }
     }
 
     /// Answers [`crate::Request::FollowLocks`].

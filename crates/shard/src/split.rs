@@ -171,8 +171,9 @@ impl Replica {
             "a key of {right:?} is locked by the leader of {left:?}"
         );
         leader.frozen = None;
-        for state in leader.txns.values_mut().filter(|state| matches!(state.heir, Some(Heir::Proposed))) {
-            state.heir = Some(Heir::Created(Box::new(right.clone())));
+        let heirs = leader.txns.values_mut().filter_map(|state| state.heir.as_mut());
+        for heir in heirs.chain(leader.unclaimed.values_mut()).filter(|heir| matches!(heir, Heir::Proposed)) {
+            *heir = Heir::Created(Box::new(right.clone()));
         }
         if let Some(splitting) = leader.splitting.take() {
             cx.reply(splitting.id, Ok(Response::Split { left, right }));

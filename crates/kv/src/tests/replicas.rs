@@ -72,7 +72,13 @@ impl Node {
         Now { mono, tt: Some(TtInterval::new(mono.saturating_sub(EPSILON), mono + EPSILON)) }
     }
 
-    fn create(&self, state: &mut NodeState, descriptor: &ShardDescriptor, floor: Timestamp) {
+    fn create(
+        &self,
+        state: &mut NodeState,
+        descriptor: &ShardDescriptor,
+        floor: Timestamp,
+        locks: Option<Bytes>,
+    ) {
         let group = descriptor.group;
         if recover(&self.engine, group).unwrap().is_none() {
             self.engine.write(initial_state(descriptor, floor, true), Durability::Synced).unwrap();
@@ -80,7 +86,10 @@ impl Node {
         let recovered = recover(&self.engine, group).unwrap().unwrap();
         let mut config = Config::new(group, node(1), group.get());
         config.paxos.economize();
-        let replica = Replica::new(config, recovered, self.moment());
+        let mut replica = Replica::new(config, recovered, self.moment());
+        if let Some(locks) = locks {
+            replica.inherit_locks(locks);
+        }
         state.groups.insert(group, replica);
         self.step(state, group, Input::Campaign);
     }
@@ -110,7 +119,7 @@ impl Node {
             }
             state.recovery.extend(out.recovery);
             for new in out.create {
-                self.create(state, &new.descriptor, new.floor);
+                self.create(state, &new.descriptor, new.floor, new.locks);
             }
         }
     }
@@ -233,7 +242,7 @@ pub(super) async fn start() -> (Arc<Node>, Gateway, ClusterAdmin) {
         })
         .to_vec();
     for descriptor in &shards {
-        one.create(&mut one.state.lock(), descriptor, Timestamp::ZERO);
+        one.create(&mut one.state.lock(), descriptor, Timestamp::ZERO, None);
     }
     let config = GatewayConfig { bootstrap: vec![node(1)], seed: 3 };
     let gateway = Gateway::new(Arc::clone(&one) as _, Arc::clone(&one) as _, &config);

@@ -23,7 +23,8 @@ use crate::shard_update::ShardUpdate;
 /// A split waits for transactions that are younger than this, with a margin for their commit's way.
 const MOVABLE_AFTER: Duration = Duration::from_millis(500);
 
-/// A transaction that has just worked asks only at this age. Overload makes all of them slow, and must not add calls.
+/// A transaction that has just worked asks only at this age, if it can bear a retry. Overload makes all of them slow,
+/// and must not add calls.
 const BUSY_ASKS_AFTER: Duration = Duration::from_secs(2);
 /// A commit asks only the leaders whose round trip is at most this fraction of the transaction's age.
 const AGE_IN_TRIPS: u32 = 20;
@@ -120,8 +121,13 @@ impl Txn {
         let now = self.core.latest();
         let has_paused =
             || Duration::from(now.since(self.live.state.lock().bounds.since.min(now))) >= MOVABLE_AFTER;
+        // Clients below SERIALIZABLE seldom retry, and a replay fails if a rival has taken a lost lock.
+        let fears_retry = || self.is_patient || self.live.state.lock().is_last_attempt;
         let age = Duration::from(now.since(self.live.priority.start(begun.first_start)));
-        if age >= MOVABLE_AFTER && (age >= BUSY_ASKS_AFTER || has_paused()) && self.core.passes_locks() {
+        if age >= MOVABLE_AFTER
+            && (age >= BUSY_ASKS_AFTER || has_paused() || fears_retry())
+            && self.core.passes_locks()
+        {
             self.follow_within(age / AGE_IN_TRIPS).await;
         }
     }

@@ -71,3 +71,12 @@ fn a_split_for_load_yields_to_locks_that_cannot_move() {
     let split = shard.ask(split_for_load());
     assert_eq!(shard.answer(split), Err(ShardError::WouldBlock));
 }
+
+#[test]
+fn a_rollback_names_the_right_half_after_an_abort_at_the_left() {
+    let (mut shard, holder) = divided();
+    let abort = Request::Resolve { id: holder.id, outcome: Outcome::Aborted, key: None };
+    assert_eq!(shard.call(abort), Ok(Response::Done));
+    let answer = shard.call(Request::Rollback { id: holder.id });
+    assert!(matches!(answer, Ok(Response::Split { right, .. }) if right.group == RIGHT));
+}
