@@ -26,7 +26,7 @@ const MOVABLE_AFTER: Duration = Duration::from_millis(500);
 /// A transaction that has just worked asks only at this age, if it can bear a retry. Overload makes all of them slow,
 /// and must not add calls.
 const BUSY_ASKS_AFTER: Duration = Duration::from_secs(2);
-/// A commit asks only the leaders whose round trip is at most this fraction of the transaction's age.
+/// A commit asks a leader in another region only if the round trip is at most this fraction of the transaction's age.
 const AGE_IN_TRIPS: u32 = 20;
 
 /// A shard without a leader for so long has had a fault, and no locks to follow.
@@ -140,7 +140,9 @@ impl Txn {
         };
         let mut follows = Vec::new();
         for Touched { shard, registration } in touched {
-            let way = self.core.client.round_trip(self.core.leader_or_guess(&shard));
+            // Overload lengthens the round trips within a region, and that is when shards split.
+            let leader = Some(self.core.leader_or_guess(&shard)).filter(|node| self.core.is_distant(*node));
+            let way = leader.and_then(|node| self.core.client.round_trip(node));
             if registration.is_some() && way.unwrap_or_default() <= reach {
                 follows.push(self.core.follow_locks(self.open_id(), self.live.clone(), shard));
             }
