@@ -6,7 +6,7 @@ use meridian_types::{Duration, Key, Span, Timestamp, TxnId, limits};
 
 use crate::command::{Command, StagedChunk};
 use crate::fetch::Missed;
-use crate::leader::{Await, InFlight, Phase, Work};
+use crate::leader::{Await, Blocked, InFlight, Phase, Work};
 use crate::loads::keeps_key;
 use crate::marks::span_of;
 use crate::planted::Planted;
@@ -548,9 +548,9 @@ impl Replica {
             leader.unclaimed.insert(txn, heir);
         }
         leader.fences.retain(|(_, owner)| *owner != txn);
-        for (load, id, work) in leader.behind_loads.extract_if(.., |(l, _, w)| *l == txn || w.txn().id == txn)
-        {
-            if load == txn {
+        let ended = leader.behind_loads.extract_if(.., |b| b.owner == txn || b.work.txn().id == txn);
+        for Blocked { owner, id, work, .. } in ended {
+            if owner == txn {
                 // The load's hidden versions acted as locks, so this counts as a grant.
                 if let Some(waiting) = leader.txns.get_mut(&work.txn().id) {
                     waiting.locked_at = cx.now.latest();
@@ -635,8 +635,8 @@ impl Replica {
             leader.locks.cancel(ticket, &mut events);
             cx.reply(RequestId(ticket.0), Err(ShardError::LockTimeout));
         }
-        for (_, waiting, _) in leader.behind_loads.extract_if(.., |(_, _, work)| work.txn().id == txn) {
-            cx.reply(waiting, Err(ShardError::LockTimeout));
+        for blocked in leader.behind_loads.extract_if(.., |blocked| blocked.work.txn().id == txn) {
+            cx.reply(blocked.id, Err(ShardError::LockTimeout));
         }
         self.on_lock_events(events, cx);
         cx.reply(id, Ok(Response::Done));

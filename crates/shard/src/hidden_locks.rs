@@ -19,7 +19,7 @@ use meridian_tuning::tunable;
 use meridian_types::{Key, Span, Timestamp, TxnId};
 
 use crate::fetch::{Missed, Wanted};
-use crate::leader::{Leader, Phase, Work};
+use crate::leader::{Blocked, Leader, Phase, Work};
 use crate::loads::Hiding;
 use crate::marks::{Fate, Mark};
 use crate::planted::Planted;
@@ -31,14 +31,21 @@ tunable! {
     const LOOKED_AT_MAX: usize = 512, small = 2;
 }
 
+/// A load that is in the way of a request, or may be.
+pub(crate) struct Rival {
+    load: TxnId,
+    /// The first key that both want. A wider span if that key is not known.
+    keys: Span,
+}
+
 /// The result of a search for hidden locks.
 pub(crate) enum Found {
     Nothing,
-    Lock(TxnId),
+    Lock(Rival),
     /// Some keys within the marks of this load are not in memory.
-    Cold(TxnId, Missed),
+    Cold(Rival, Missed),
     /// Some spans reach far into the marks of this load.
-    Far(TxnId, Box<Survey>),
+    Far(Rival, Box<Survey>),
 }
 
 /// A search of long spans, outside the replica's lock.
@@ -55,8 +62,8 @@ pub(crate) struct Survey {
     unread: Vec<Span>,
     /// The marks to look for.
     marks: BTreeSet<Timestamp>,
-    /// The result: one of these marks that has a version there.
-    found: Option<Timestamp>,
+    /// The result: the key and the mark of a version there.
+    found: Option<(Key, Timestamp)>,
 }
 
 impl Survey {
@@ -67,7 +74,8 @@ impl Survey {
             && let Some(span) = unread.pop()
         {
             let page = hidden_in(reader, &span, LOOKED_AT_MAX.get())?;
-            found = page.versions.iter().map(|(_, _, mark)| *mark).find(|mark| self.marks.contains(mark));
+            let mut versions = page.versions.into_iter().map(|(key, _, mark)| (key, mark));
+            found = versions.find(|(_, mark)| self.marks.contains(mark));
             unread.extend(page.rest);
         }
         Ok(Survey { found, ..self.clone() })
@@ -83,7 +91,7 @@ struct Search<'a> {
     fences: Vec<&'a (Span, TxnId)>,
     survey: Option<&'a Survey>,
     /// A load that may be in the way.
-    suspect: Option<TxnId>,
+    suspect: Option<Rival>,
     missed: Vec<Wanted>,
     /// The spans that were too long, and their parts that no survey has cleared.
     long: Vec<Span>,
@@ -91,44 +99,49 @@ struct Search<'a> {
 }
 
 impl Search<'_> {
-    fn owner(&self, mark: Timestamp) -> Option<TxnId> {
-        self.marks.get(&mark).map(|mark| mark.txn)
+    /// The rival behind a version, if its mark conflicts with the request.
+    fn rival(&self, key: &Key, mark: Timestamp) -> Option<Rival> {
+        self.marks.get(&mark).map(|mark| Rival { load: mark.txn, keys: Span::point(key) })
     }
 
-    fn point(&mut self, key: &Key) -> Option<TxnId> {
+    fn point(&mut self, key: &Key) -> Option<Rival> {
+        let rival = |load| Rival { load, keys: Span::point(key) };
         if let Some(chunk) = self.chunks.iter().find(|chunk| chunk.has(key)) {
-            return Some(chunk.txn);
+            return Some(rival(chunk.txn));
         }
         if let Some((_, txn)) = self.fences.iter().find(|(fence, _)| fence.contains(key.as_bytes())) {
-            return Some(*txn);
+            return Some(rival(*txn));
         }
         let suspect = self.marks.values().find(|mark| mark.span.contains(key.as_bytes()))?.txn;
         let Ok(marks) = marks_of(self.reader, key.as_bytes()) else {
-            self.suspect.get_or_insert(suspect);
+            self.suspect.get_or_insert_with(|| rival(suspect));
             self.missed.push(Wanted::Row(key.clone()));
             return None;
         };
-        marks.into_iter().find_map(|mark| self.owner(mark))
+        marks.into_iter().find_map(|mark| self.rival(key, mark))
     }
 
-    fn span(&mut self, span: &Span) -> Option<TxnId> {
-        if let Some(chunk) = self.chunks.iter().find(|chunk| chunk.touches(span)) {
-            return Some(chunk.txn);
+    fn span(&mut self, span: &Span) -> Option<Rival> {
+        if let Some((load, keys)) =
+            self.chunks.iter().find_map(|chunk| Some((chunk.txn, chunk.first_in(span)?)))
+        {
+            return Some(Rival { load, keys });
         }
-        if let Some((_, txn)) = self.fences.iter().find(|(fence, _)| fence.overlaps(span)) {
-            return Some(*txn);
+        if let Some((fence, txn)) = self.fences.iter().find(|(fence, _)| fence.overlaps(span)) {
+            return Some(Rival { load: *txn, keys: fence.intersect(span) });
         }
         let mut met = self.marks.values().filter(|mark| mark.span.overlaps(span));
         let first = met.next()?;
-        let (suspect, hull) = (first.txn, met.fold(first.span.clone(), |hull, mark| hull.hull(&mark.span)));
+        let suspect = Rival { load: first.txn, keys: first.span.intersect(span) };
+        let hull = met.fold(first.span.clone(), |hull, mark| hull.hull(&mark.span));
         let marked = span.intersect(&hull.bounds());
         let Ok(page) = hidden_in(self.reader, &marked, LOOKED_AT_MAX.get()) else {
             self.suspect.get_or_insert(suspect);
             self.missed.push(Wanted::Hidden { span: marked, limit: LOOKED_AT_MAX.get(), dropped: None });
             return None;
         };
-        if let Some(load) = page.versions.iter().find_map(|(_, _, mark)| self.owner(*mark)) {
-            return Some(load);
+        if let Some(rival) = page.versions.iter().find_map(|(key, _, mark)| self.rival(key, *mark)) {
+            return Some(rival);
         }
         let rest = page.rest?;
         LOOKED_AT_MAX.note_crossing();
@@ -137,8 +150,9 @@ impl Search<'_> {
             if found.is_none() && locked.iter().any(|cleared| cleared.contains_span(span)) {
                 return None;
             }
-            if let Some(load) = found.filter(|_| locked.contains(span)).and_then(|mark| self.owner(mark)) {
-                return Some(load);
+            let version = found.as_ref().filter(|_| locked.contains(span));
+            if let Some(rival) = version.and_then(|(key, mark)| self.rival(key, *mark)) {
+                return Some(rival);
             }
         }
         self.suspect.get_or_insert(suspect);
@@ -146,7 +160,7 @@ impl Search<'_> {
         None
     }
 
-    fn work(&mut self, work: &Work) -> Option<TxnId> {
+    fn work(&mut self, work: &Work) -> Option<Rival> {
         match work {
             Work::Read { ops, .. } => ops.iter().find_map(|op| match op {
                 ReadOp::Get(key) => self.point(key),
@@ -233,8 +247,8 @@ impl Replica {
             long: Vec::new(),
             unread: Vec::new(),
         };
-        if let Some(load) = search.work(work) {
-            return Found::Lock(load);
+        if let Some(rival) = search.work(work) {
+            return Found::Lock(rival);
         }
         match search.suspect {
             None => Found::Nothing,
@@ -263,7 +277,7 @@ impl Replica {
             return Some(work);
         }
         match self.find_hidden_lock(&work, cx) {
-            Found::Lock(load) => self.meet_load(load, id, work, deadline, cx),
+            Found::Lock(rival) => self.meet_load(rival, id, work, deadline, cx),
             Found::Cold(_, missed) if cx.may_fetch(id) => self.await_fetch(id, work.into(), missed, cx),
             Found::Nothing | Found::Cold(..) | Found::Far(..) => return Some(work),
         }
@@ -285,8 +299,8 @@ impl Replica {
             Found::Far(_, survey) if cx.may_fetch(id) => {
                 self.await_fetch(id, work.into(), Wanted::Survey(survey).into(), cx);
             }
-            Found::Lock(load) | Found::Cold(load, _) | Found::Far(load, _) => {
-                self.meet_load(load, id, work, deadline, cx);
+            Found::Lock(rival) | Found::Cold(rival, _) | Found::Far(rival, _) => {
+                self.meet_load(rival, id, work, deadline, cx);
             }
         }
         None
@@ -319,7 +333,8 @@ impl Replica {
     }
 
     /// Applies wound-wait to work that has met a hidden lock.
-    fn meet_load(&mut self, load: TxnId, id: RequestId, work: Work, deadline: Timestamp, cx: &mut Step<'_>) {
+    fn meet_load(&mut self, rival: Rival, id: RequestId, work: Work, deadline: Timestamp, cx: &mut Step<'_>) {
+        let Rival { load, keys } = rival;
         if self.has_file_under_way(&load) {
             return self.defer(id, work, deadline, cx);
         }
@@ -344,6 +359,6 @@ impl Replica {
         if leader.behind_loads.len() >= max {
             return cx.reply(id, Err(ShardError::Overloaded));
         }
-        leader.behind_loads.push((load, id, work));
+        leader.behind_loads.push(Blocked { owner: load, id, work, hidden: Some(keys) });
     }
 }

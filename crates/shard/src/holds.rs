@@ -19,7 +19,7 @@ use meridian_types::{GroupId, Slot, Span, SpanSet, Timestamp, TxnId};
 
 use crate::codec::{CodecError, Decoder, Encoder};
 use crate::command::Command;
-use crate::leader::Work;
+use crate::leader::{Blocked, Work};
 use crate::replica::{Replica, Step};
 use crate::state::State;
 use crate::{
@@ -287,8 +287,8 @@ impl Replica {
     pub(crate) fn wake_behind_holds(&mut self, cx: &Step<'_>) {
         let deadline = cx.now.mono + self.config.stall_patience;
         let leader = self.leader_mut();
-        let woken = leader.behind_loads.extract_if(.., |(owner, ..)| !leader.txns.contains_key(owner));
-        leader.retry.extend(woken.map(|(_, id, work)| (id, work, deadline)));
+        let woken = leader.behind_loads.extract_if(.., |b| !leader.txns.contains_key(&b.owner));
+        leader.retry.extend(woken.map(|blocked| (blocked.id, blocked.work, deadline)));
     }
 
     /// Queues or refuses work that conflicts with the hold of `owner`.
@@ -305,7 +305,7 @@ impl Replica {
                 cx.abort(id, AbortReason::WouldDeadlock);
             }
             _ if is_full => cx.reply(id, Err(ShardError::Overloaded)),
-            work => self.leader_mut().behind_loads.push((owner, id, work)),
+            work => self.leader_mut().behind_loads.push(Blocked { owner, id, work, hidden: None }),
         }
     }
 }

@@ -166,6 +166,16 @@ impl Work {
     }
 }
 
+/// Work that waits outside the lock table for the end of `owner`.
+#[derive(Debug)]
+pub(crate) struct Blocked {
+    pub(crate) owner: TxnId,
+    pub(crate) id: RequestId,
+    pub(crate) work: Work,
+    /// The keys at which it has met a hidden lock; `None` behind a hold.
+    pub(crate) hidden: Option<Span>,
+}
+
 /// The event of a transaction that a request waits for.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Await {
@@ -348,8 +358,8 @@ pub(crate) struct Leader {
     pub(crate) hiding: BTreeMap<Slot, Hiding>,
     /// The staged spans of prepared transactions that this leader could not lock again; see `stage.rs`.
     pub(crate) fences: Vec<(Span, TxnId)>,
-    /// Work that is blocked by hidden versions or by a hold, with the transaction that owns them.
-    pub(crate) behind_loads: Vec<(TxnId, RequestId, Work)>,
+    /// Work that is blocked by hidden versions or by a hold.
+    pub(crate) behind_loads: Vec<Blocked>,
     /// The entry in flight that erases versions of a load.
     pub(crate) erasing: Option<Slot>,
     pub(crate) next_scan: Timestamp,

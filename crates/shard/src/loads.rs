@@ -102,13 +102,18 @@ pub(crate) enum Keys {
 
 impl Hiding {
     pub(crate) fn touches(&self, span: &Span) -> bool {
+        self.first_in(span).is_some()
+    }
+
+    /// The first of its keys within a span. For a file, the part of the span that it covers.
+    pub(crate) fn first_in(&self, span: &Span) -> Option<Span> {
         match &self.keys {
             Keys::Listed(keys) => {
                 let first = keys.partition_point(|key| *key < span.start);
                 let mut within = keys[first..].iter().take_while(|key| span.encloses(key.as_bytes()));
-                within.any(|key| span.contains(key.as_bytes()))
+                within.find(|key| span.contains(key.as_bytes())).map(Span::point)
             }
-            Keys::InFile(keys) | Keys::ToCome(keys, _) => keys.overlaps(span),
+            Keys::InFile(keys) | Keys::ToCome(keys, _) => keys.overlaps(span).then(|| keys.intersect(span)),
         }
     }
 

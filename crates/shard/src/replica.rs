@@ -285,7 +285,7 @@ impl Replica {
         if let Some(changing) = leader.changing {
             cx.reply(changing.id, Err(ShardError::OutcomeUnknown));
         }
-        for id in leader.fills.into_values().chain(leader.behind_loads.into_iter().map(|(_, id, _)| id)) {
+        for id in leader.fills.into_values().chain(leader.behind_loads.into_iter().map(|b| b.id)) {
             cx.reply(id, Err(refused.clone()));
         }
         if let Some(id) = leader.merging.as_ref().and_then(Merging::request) {
@@ -609,7 +609,7 @@ impl Replica {
         leader.retry.retain(|(other, _, _)| *other != id);
         leader.dependants.retain(|dependant| dependant.id != id);
         leader.fills.retain(|_, other| *other != id);
-        leader.behind_loads.retain(|(_, other, _)| *other != id);
+        leader.behind_loads.retain(|blocked| blocked.id != id);
         leader.awaits.retain(|_, replies| {
             replies.retain(|(other, _)| *other != id);
             !replies.is_empty()

@@ -1,8 +1,11 @@
 //! What operators see, and the checks that tests run after every step.
 
-use meridian_locks::Mode;
+use std::collections::BTreeSet;
+
+use meridian_locks::{LockView, Mode};
 use meridian_types::{NodeId, Slot, Span, Timestamp, TxnId};
 
+use crate::leader::{Blocked, Work};
 use crate::replica::Replica;
 use crate::{LockMode, LockStatus, Now, ReplicaStatus};
 
@@ -46,7 +49,7 @@ impl Replica {
         let group = self.state.group;
         let mode = |m| if m <= Mode::Shared { LockMode::Shared } else { LockMode::Exclusive };
         let views = self.leader.iter().flat_map(|l| l.locks.views());
-        let status = |v: meridian_locks::LockView| LockStatus {
+        let status = |v: LockView| LockStatus {
             group,
             span: v.span,
             txn: v.txn,
@@ -54,26 +57,35 @@ impl Replica {
             granted: v.granted,
         };
         let holds = self.state.holds.iter().filter(|_| self.leader.is_some()).flat_map(|(txn, hold)| {
-            hold.locks().map(move |(span, mode)| meridian_locks::LockView {
-                span,
-                txn: *txn,
-                mode,
-                granted: true,
-            })
+            hold.locks().map(move |(span, mode)| LockView { span, txn: *txn, mode, granted: true })
         });
-        // Work waits for a hold outside the lock table.
-        let behind = self.leader.iter().flat_map(|leader| &leader.behind_loads).filter_map(|(_, _, work)| {
-            let (_, span, mode) = self.state.meets_hold(work)?;
-            Some(meridian_locks::LockView { span, txn: work.txn().id, mode, granted: false })
-        });
-        views.chain(holds).chain(behind).map(status).collect()
+        views.chain(holds).chain(self.outer_waits()).map(status).collect()
+    }
+
+    /// The waits outside the lock table, and the hidden locks that they have met. A load's other locks are too many to
+    /// list.
+    fn outer_waits(&self) -> Vec<LockView> {
+        let (mut views, mut met) = (Vec::new(), BTreeSet::new());
+        for Blocked { owner, work, hidden, .. } in self.leader.iter().flat_map(|leader| &leader.behind_loads)
+        {
+            let wanted = match (hidden, work) {
+                (Some(keys), Work::Read { mode, .. }) => Some((keys.clone(), Mode::from(*mode))),
+                (Some(keys), _) => Some((keys.clone(), Mode::Certify)),
+                (None, _) => self.state.meets_hold(work).map(|(_, span, mode)| (span, mode)),
+            };
+            let txn = work.txn().id;
+            views.extend(wanted.map(|(span, mode)| LockView { span, txn, mode, granted: false }));
+            met.extend(hidden.clone().map(|keys| (keys, *owner)));
+        }
+        let held = |(span, txn)| LockView { span, txn, mode: Mode::Exclusive, granted: true };
+        met.into_iter().map(held).chain(views).collect()
     }
 
     /// Edges from the transactions that wait here to those that they wait for.
     pub fn waits_for(&self) -> Vec<(TxnId, TxnId)> {
         let Some(leader) = &self.leader else { return Vec::new() };
         let mut edges = leader.locks.waits_for();
-        edges.extend(leader.behind_loads.iter().map(|(load, _, work)| (work.txn().id, *load)));
+        edges.extend(leader.behind_loads.iter().map(|blocked| (blocked.work.txn().id, blocked.owner)));
         edges
     }
 

@@ -54,7 +54,6 @@ async fn weaker_levels_show_their_own_anomalies_and_no_others() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "the runner needs meridian.locks, which omits a wait for a row from before its writer's load"]
 async fn a_load_that_begins_at_any_step_adds_no_anomaly() {
     const LOAD: &str = "INSERT INTO aside.ballast SELECT repeat('x', 400) FROM generate_series(1, 5)";
     let cluster = Cluster::start_with_small_loads("loaded-levels").await;

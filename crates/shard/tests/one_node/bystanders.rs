@@ -175,3 +175,18 @@ fn a_new_leader_protects_staged_keys_around_another_prepared_transaction() {
     shard.call(Request::Resolve { id: txn(10), outcome, key: Some(row(100, 1)) }).unwrap();
     assert_eq!(shard.locked(waiter).0, [ReadResult::Value(Some("v".into()))]);
 }
+
+#[test]
+fn a_wait_for_a_hidden_row_is_listed_with_its_holder() {
+    let ops = [ReadOp::Get(row(100, 1_500)), scan(Span::around(&row(100, 1_400), &row(100, 1_600)))];
+    for op in ops.into_iter().chain([scan(Span::around(&row(100, 1), &row(100, 1_999)))]) {
+        let mut shard = Shard::new();
+        shard.commit(blind(1), rows(100, 0..=2_000)).unwrap();
+        shard.hides(10, rows(100, [0, 1_500, 2_000]));
+        assert!(!shard.gets(20, LockMode::Shared, op));
+        let contested = Span::point(&row(100, 1_500));
+        let locks = shard.replica.locks().into_iter().filter(|lock| lock.span == contested);
+        let listed: Vec<_> = locks.map(|lock| (lock.txn, lock.mode, lock.granted)).collect();
+        assert_eq!(listed, [(txn(10), LockMode::Exclusive, true), (txn(20), LockMode::Shared, false)]);
+    }
+}
