@@ -433,16 +433,16 @@ impl Node {
         self.inner.replicas.resting_groups()
     }
 
-    /// Locks at the leaders here, at most `limit`.
+    /// Locks at the leaders here, at most `limit`. Contested ones have priority.
     pub fn locks(&self, limit: usize) -> Vec<LockStatus> {
         let mut all = Vec::new();
         for cell in self.inner.replicas.cells().leading() {
-            if all.len() >= limit {
-                break;
-            }
             all.extend(cell.core.lock().replica.locks());
+            if all.len() / 2 > limit {
+                LockStatus::shorten(&mut all, limit);
+            }
         }
-        all.truncate(limit);
+        LockStatus::shorten(&mut all, limit);
         all
     }
 

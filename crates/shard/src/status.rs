@@ -1,13 +1,40 @@
 //! What operators see, and the checks that tests run after every step.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use meridian_locks::{LockView, Mode};
-use meridian_types::{NodeId, Slot, Span, Timestamp, TxnId};
+use meridian_types::{GroupId, NodeId, Slot, Span, SpanSet, Timestamp, TxnId};
 
 use crate::leader::{Blocked, Work};
 use crate::replica::Replica;
 use crate::{LockMode, LockStatus, Now, ReplicaStatus};
+
+impl LockStatus {
+    /// Shortens a list to `limit` locks. Waiters and their blockers go last, because deadlocks are found by them.
+    pub fn shorten(locks: &mut Vec<LockStatus>, limit: usize) {
+        if locks.len() <= limit {
+            return;
+        }
+        let awaited: BTreeSet<Span> =
+            locks.iter().filter(|lock| !lock.granted).map(|lock| lock.span.clone()).collect();
+        let mut contested = SpanSet::default();
+        awaited.iter().for_each(|span| contested.insert(span.clone()));
+        // A waiter for a span may meet thousands of locks of one holder, so the holders take turns.
+        let mut turns: BTreeMap<(GroupId, TxnId), usize> = BTreeMap::new();
+        let mut rank = |lock: &LockStatus| {
+            if awaited.contains(&lock.span) {
+                0
+            } else if contested.overlaps(&lock.span) {
+                *turns.entry((lock.group, lock.txn)).and_modify(|turn| *turn += 1).or_insert(1)
+            } else {
+                usize::MAX
+            }
+        };
+        let mut ranked: Vec<(usize, LockStatus)> = locks.drain(..).map(|lock| (rank(&lock), lock)).collect();
+        ranked.sort_by_key(|(rank, _)| *rank);
+        locks.extend(ranked.into_iter().take(limit).map(|(_, lock)| lock));
+    }
+}
 
 impl Replica {
     /// A summary.

@@ -107,6 +107,20 @@ async fn a_third_node_shows_who_waits_for_whom_and_ends_it() {
     assert_terminated(&holder, "COMMIT").await;
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_wait_is_shown_among_more_locks_than_a_node_lists() {
+    let (cluster, admin) = cluster("many-locks").await;
+    admin.batch_execute("INSERT INTO t SELECT g, 0 FROM generate_series(3, 6000) g").await.unwrap();
+    let ((holder, holder_pid), (writer, writer_pid)) =
+        (session(&cluster, 0).await, session(&cluster, 0).await);
+    holder.batch_execute("BEGIN ISOLATION LEVEL READ COMMITTED").await.unwrap();
+    holder.batch_execute("SELECT FROM t ORDER BY -id * id LIMIT 6000 FOR UPDATE").await.unwrap();
+    let writing = send(&writer, "UPDATE t SET n = 1 WHERE id = 5999");
+    waits_for(&admin, writer_pid, holder_pid).await;
+    holder.batch_execute("COMMIT").await.unwrap();
+    writing.await.unwrap().unwrap();
+}
+
 /// Takes jobs until none is free, and returns them. It keeps its first one until all workers have one.
 async fn work(url: String, level: &str, all_have_one: &Barrier) -> Vec<i32> {
     let client = connect(&url).await.unwrap();
