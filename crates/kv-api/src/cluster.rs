@@ -149,6 +149,8 @@ pub struct LockInfo {
     pub txn: String,
     /// `shared` or `exclusive`.
     pub mode: &'static str,
+    /// A key-share lock, or an exclusive one that keeps its key. These two do not conflict.
+    pub keeps_key: bool,
     /// False for a waiter.
     pub granted: bool,
 }
@@ -157,6 +159,16 @@ impl LockInfo {
     /// The locked keys.
     pub fn span(&self) -> Span {
         Span::new(self.start.clone(), self.end.clone()).of_member(self.member)
+    }
+
+    /// `true` if two transactions cannot have both locks.
+    pub fn conflicts(&self, other: &LockInfo) -> bool {
+        let are_rivals = match (self.mode == "exclusive", other.mode == "exclusive") {
+            (true, true) => true,
+            (false, false) => false,
+            _ => !(self.keeps_key && other.keeps_key),
+        };
+        are_rivals && self.span().overlaps(&other.span())
     }
 }
 

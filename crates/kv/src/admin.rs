@@ -577,6 +577,7 @@ impl Cluster for ClusterAdmin {
             end: lock.span.end,
             txn: txn_name(lock.txn),
             mode: if lock.mode == LockMode::Exclusive { "exclusive" } else { "shared" },
+            keeps_key: lock.keeps_key,
             granted: lock.granted,
         };
         Ok(locks.into_iter().map(info).collect())

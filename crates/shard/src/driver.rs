@@ -418,6 +418,8 @@ pub struct LockStatus {
     pub span: Span,
     pub txn: TxnId,
     pub mode: crate::LockMode,
+    /// A key-share lock, or an exclusive one that keeps its key. These two do not conflict.
+    pub keeps_key: bool,
     /// False for a waiter.
     pub granted: bool,
 }

@@ -81,6 +81,7 @@ impl Replica {
             span: v.span,
             txn: v.txn,
             mode: mode(v.mode),
+            keeps_key: matches!(v.mode, Mode::KeyShare | Mode::NoKeyExclusive | Mode::NoKeyCertify),
             granted: v.granted,
         };
         let holds = self.state.holds.iter().filter(|_| self.leader.is_some()).flat_map(|(txn, hold)| {

@@ -121,6 +121,23 @@ async fn a_wait_is_shown_among_more_locks_than_a_node_lists() {
     writing.await.unwrap().unwrap();
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_key_share_lock_is_no_blocker_of_an_update() {
+    let (cluster, admin) = cluster("key-share-blocker").await;
+    let ((holder, holder_pid), (writer, writer_pid)) =
+        (session(&cluster, 0).await, session(&cluster, 0).await);
+    let (sharer, _) = session(&cluster, 0).await;
+    for (client, sql) in
+        [(&holder, "UPDATE t SET n = 1 WHERE id = 1"), (&sharer, "SELECT FROM t WHERE id = 1 FOR KEY SHARE")]
+    {
+        client.batch_execute(&format!("BEGIN ISOLATION LEVEL READ COMMITTED; {sql}")).await.unwrap();
+    }
+    let writing = send(&writer, "UPDATE t SET n = 2 WHERE id = 1");
+    waits_for(&admin, writer_pid, holder_pid).await;
+    holder.batch_execute("COMMIT").await.unwrap();
+    writing.await.unwrap().unwrap();
+}
+
 /// Takes jobs until none is free, and returns them. It keeps its first one until all workers have one.
 async fn work(url: String, level: &str, all_have_one: &Barrier) -> Vec<i32> {
     let client = connect(&url).await.unwrap();

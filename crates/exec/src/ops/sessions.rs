@@ -46,12 +46,7 @@ impl Locks {
         let waits: Vec<&LockInfo> =
             self.rows.iter().filter(|lock| !lock.granted && lock.txn == txn).collect();
         let conflicting = |granted: bool| -> BTreeSet<&str> {
-            let conflicts = |other: &&LockInfo| {
-                waits.iter().any(|wanted| {
-                    (other.mode == "exclusive" || wanted.mode == "exclusive")
-                        && other.span().overlaps(&wanted.span())
-                })
-            };
+            let conflicts = |other: &&LockInfo| waits.iter().any(|wanted| wanted.conflicts(other));
             let others = self.rows.iter().filter(|lock| lock.granted == granted && lock.txn != txn);
             others.filter(conflicts).map(|other| &*other.txn).collect()
         };

@@ -106,6 +106,7 @@ impl Cluster for MemoryKv {
             end: span.end,
             txn: txn_name(*id),
             mode: if mode >= ReadLock::NoKeyExclusive { "exclusive" } else { "shared" },
+            keeps_key: matches!(mode, ReadLock::KeyShare | ReadLock::NoKeyExclusive),
             granted: true,
         });
         Ok(info.collect())

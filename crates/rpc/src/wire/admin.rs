@@ -452,6 +452,7 @@ impl From<LockStatus> for proto::Lock {
             span: Some(l.span.into()),
             txn: Some(l.txn.into()),
             mode: proto::LockMode::from(l.mode).into(),
+            keeps_key: l.keeps_key,
             granted: l.granted,
         }
     }
@@ -463,6 +464,7 @@ impl TryFrom<proto::Lock> for LockStatus {
         Ok(LockStatus {
             group: GroupId::new(l.group),
             mode: l.mode().try_into()?,
+            keeps_key: l.keeps_key,
             span: need(l.span, "lock.span")?.into(),
             txn: need(l.txn, "lock.txn")?.into(),
             granted: l.granted,
