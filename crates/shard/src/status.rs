@@ -10,7 +10,7 @@ use crate::replica::Replica;
 use crate::{LockMode, LockStatus, Now, ReplicaStatus};
 
 impl LockStatus {
-    /// Shortens a list to `limit` locks. Waiters and their blockers go last, because deadlocks are found by them.
+    /// Shortens a list to `limit` locks. It keeps waiters and their blockers, because deadlocks are found by them.
     pub fn shorten(locks: &mut Vec<LockStatus>, limit: usize) {
         if locks.len() <= limit {
             return;
