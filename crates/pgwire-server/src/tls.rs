@@ -13,7 +13,6 @@ use tokio_rustls::rustls::server::WebPkiClientVerifier;
 use tokio_rustls::rustls::{self, RootCertStore, ServerConfig, crypto};
 use tokio_rustls::server::TlsStream;
 use tracing::debug;
-use x509_certificate::X509Certificate;
 
 use crate::server::SqlStream;
 
@@ -196,7 +195,7 @@ pub(crate) fn refusal(error: &std::io::Error) -> Option<&'static str> {
 pub(crate) fn certified_user<S>(stream: &TlsStream<S>) -> Option<String> {
     let (_, connection) = stream.get_ref();
     let certificate = connection.peer_certificates()?.first()?;
-    X509Certificate::from_der(certificate).ok()?.subject_common_name()
+    meridian_tls::common_name(certificate)
 }
 
 #[cfg(test)]

@@ -5,7 +5,7 @@
 
 use std::collections::BTreeSet;
 
-use meridian_tls::{has_signed, pem};
+use meridian_tls::{has_signed, pem, text_of};
 use tokio_rustls::rustls::pki_types::CertificateDer;
 use x509_parser::x509::{AttributeTypeAndValue, X509Name};
 use x509_parser::{parse_x509_certificate, parse_x509_crl};
@@ -32,7 +32,9 @@ struct Name(BTreeSet<(String, String)>);
 impl Name {
     fn of(name: &X509Name<'_>) -> Name {
         let plain = |attribute: &AttributeTypeAndValue<'_>| {
-            let text = String::from_utf8_lossy(attribute.as_slice()).to_lowercase();
+            let text = text_of(attribute)
+                .unwrap_or_else(|| String::from_utf8_lossy(attribute.as_slice()).into_owned());
+            let text = text.to_lowercase();
             (attribute.attr_type().to_id_string(), text.split_whitespace().collect::<Vec<_>>().join(" "))
         };
         Name(name.iter_attributes().map(plain).collect())

@@ -72,6 +72,31 @@ fn a_list_counts_although_it_spells_its_authority_in_another_way() {
 }
 
 #[test]
+fn a_list_counts_in_every_string_type() {
+    let authority = Authority::new("types");
+    let script = r"
+        new() { printf '[req]\ndistinguished_name=dn\nstring_mask=%s\n[dn]\n' $1 >cnf
+                openssl req -config cnf -utf8 -x509 -key ca.key -subj /CN=Zürich_CA -out $2; }
+        new utf8only trusted.crt
+        openssl req -config cnf -x509 -key client.ann.key -subj /CN=eve -CA trusted.crt -CAkey ca.key \
+            -out client.eve.crt
+        printf '[ca]\ndefault_ca=own\n[own]\ndatabase=index\ndefault_md=sha256\n' >ca.cnf; : >index
+        openssl ca -config ca.cnf -keyfile ca.key -cert trusted.crt -revoke client.eve.crt
+        for mask in 0x4 0x800; do
+            new MASK:$mask other.crt
+            openssl ca -config ca.cnf -keyfile ca.key -cert other.crt -gencrl -crldays 1 -out $mask.crl
+        done";
+    let made = Command::new("bash").args(["-ec", script]).current_dir(&authority.0).output().unwrap();
+    assert!(made.status.success(), "{}", String::from_utf8_lossy(&made.stderr));
+    // TeletexString and BMPString
+    for file in ["0x4.crl", "0x800.crl"] {
+        let lists = Lists::parse(&authority.read(file), &authority.read("trusted.crt")).unwrap();
+        assert!(lists.revoke(&authority.chain("eve")), "{file}");
+        assert_eq!(lists.unknown_issuers().count(), 0, "{file}");
+    }
+}
+
+#[test]
 fn a_damaged_file_is_never_taken_for_a_shorter_list() {
     let authority = Authority::new("damaged");
     let (list, trusted) = (authority.read("ca.crl"), authority.read("ca.crt"));

@@ -324,7 +324,7 @@ pub fn first_certificate(pem: &[u8]) -> Option<Vec<u8>> {
 
 /// The common name of the subject of a certificate in DER.
 pub fn common_name(der: impl AsRef<[u8]>) -> Option<String> {
-    X509Certificate::from_der(der).ok()?.subject_common_name()
+    meridian_tls::common_name(der.as_ref())
 }
 
 /// When a certificate in DER ends.

@@ -3,11 +3,13 @@
 
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 
+mod names;
 pub mod pem;
 mod signatures;
 #[cfg(test)]
 mod tests;
 mod trust;
 
+pub use names::{common_name, text_of};
 pub use signatures::has_signed;
 pub use trust::Trust;

@@ -24,6 +24,20 @@ fn no_section_is_passed_over() {
 }
 
 #[test]
+fn a_common_name_is_read_in_every_string_type() {
+    let script = r"
+        openssl req -config <(printf '[req]\ndistinguished_name=dn\nstring_mask=MASK:%s\n[dn]\n' $0) -utf8 -x509 \
+            -nodes -newkey ec -pkeyopt ec_paramgen_curve:P-256 -keyout - -subj /CN=jörg_1";
+    // TeletexString, BMPString and UTF8String
+    for mask in ["0x4", "0x800", "0x2000"] {
+        let made = Command::new("bash").args(["-ec", script, mask]).output().unwrap();
+        assert!(made.status.success(), "{}", String::from_utf8_lossy(&made.stderr));
+        let certificates = pem::certificates(&made.stdout).unwrap();
+        assert_eq!(crate::common_name(&certificates[0]).as_deref(), Some("jörg_1"), "{mask}");
+    }
+}
+
+#[test]
 fn a_server_needs_a_trusted_signer_its_name_and_its_dates() {
     let folder = std::env::temp_dir().join(format!("meridian-tls-{}", std::process::id()));
     std::fs::create_dir_all(&folder).unwrap();

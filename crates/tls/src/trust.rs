@@ -20,6 +20,7 @@ use tokio_rustls::rustls::{
 };
 use x509_parser::prelude::{GeneralName, X509Certificate, X509Version};
 
+use crate::names::text_of;
 use crate::pem;
 use crate::signatures::{PublicKey, has_signed};
 
@@ -175,7 +176,7 @@ fn has_common_name(certificate: &X509Certificate<'_>, name: &ServerName<'_>) -> 
     if alternatives.is_some_and(|names| names.value.general_names.iter().any(is_host)) {
         return false;
     }
-    let Some(Ok(common)) = certificate.subject().iter_common_name().next().map(|name| name.as_str()) else {
+    let Some(common) = certificate.subject().iter_common_name().next().and_then(text_of) else {
         return false;
     };
     let host = name.to_str();
