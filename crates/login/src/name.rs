@@ -67,7 +67,9 @@ impl Name {
 
 /// Compiles a regular expression. As in PostgreSQL, a dot also matches a line break.
 pub(crate) fn pattern(text: &str) -> Result<Regex, String> {
-    RegexBuilder::new(text).dot_matches_new_line(true).build().map_err(|error| {
+    // The library would take PostgreSQL's boundaries of words for sets of characters.
+    let spelled = text.replace("[[:<:]]", r"\b{start}").replace("[[:>:]]", r"\b{end}");
+    RegexBuilder::new(&spelled).dot_matches_new_line(true).build().map_err(|error| {
         let error = error.to_string();
         let last = error.lines().last().unwrap_or_default();
         format!("invalid regular expression \"{text}\": {}", last.trim_start_matches("error: "))

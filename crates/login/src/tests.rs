@@ -113,6 +113,16 @@ async fn the_first_rule_that_fits_decides() {
 }
 
 #[tokio::test]
+async fn postgresqls_boundaries_of_words_match() {
+    let cases = [
+        "10.0.0.7 ann shop -> refused by reject",
+        "10.0.0.7 joann shop -> password",
+        "10.0.0.7 anna shop -> password",
+    ];
+    check_text("host all /[[:<:]]ann[[:>:]] all reject\nhost all all all md5", &cases).await;
+}
+
+#[tokio::test]
 async fn refusals_have_postgresqls_words() {
     let rules = Folder::new("host all mallory all reject", "").open(true).unwrap();
     for (user, how) in
