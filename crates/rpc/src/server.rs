@@ -81,7 +81,9 @@ pub async fn serve_node(
     let peer_server = PeerServer::new(PeerService(peers.clone()))
         .max_decoding_message_size(MESSAGE_BYTES_MAX)
         .max_encoding_message_size(MESSAGE_BYTES_MAX);
-    let admin_server = AdminServer::new(AdminService(admin.clone()));
+    // A task of a query carries the rows that it broadcasts, and a schema change its records.
+    let admin_server =
+        AdminServer::new(AdminService(admin.clone())).max_decoding_message_size(MESSAGE_BYTES_MAX);
     let site_server = site.map(|site| {
         let server =
             StandbyServer::new(StandbyService { site, security: security.clone(), admin: admin.clone() });

@@ -353,6 +353,14 @@ async fn administration_and_time_are_answered() {
     assert_eq!(time.poll().await.map(|r| r.time), Ok(Timestamp::from_nanos(42)));
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_long_request_reaches_the_administration() {
+    let node = start(1, 5).await;
+    let client = AdminClient::new(&node.address.address, &Security::none(), Duration::from_secs(60)).unwrap();
+    let long = NodeAddress { home: "x".repeat(5 << 20), ..NodeAddress::default() };
+    assert_eq!(client.set_peers(vec![long]).await, Ok(()));
+}
+
 fn closed(group: GroupId) -> PeerMessage {
     let closed = ClosedTimestamp { ballot: Ballot::ZERO, closed: Timestamp::ZERO, through: Slot::ZERO };
     PeerMessage::Closed(vec![GroupClosed { group, closed }])
