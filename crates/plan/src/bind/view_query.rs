@@ -7,7 +7,8 @@
 use std::sync::Arc;
 
 use meridian_catalog::{Sql, ViewDesc};
-use meridian_datum::{CastContext, DataType, Result, SqlError};
+use meridian_datum::func::parts;
+use meridian_datum::{CastContext, DataType, Datum, Result, SqlError};
 use sqlparser::ast;
 
 use super::from::{FromItem, named};
@@ -111,9 +112,7 @@ impl Binder<'_> {
         for (c, &ty) in bound.columns.iter_mut().zip(types) {
             let (mut value, col) = (Expr::column(c.col, c.ty.clone()), self.draft.new_col());
             if has_changed(&c.ty, ty) {
-                // Every type casts to and from text.
-                let text = self.built_in_cast(value, &DataType::Text, CastContext::Explicit, 0)?;
-                value = self.built_in_cast(text, ty, CastContext::Explicit, 0)?;
+                value = self.as_recorded(value, ty)?;
                 c.ty = ty.clone();
             }
             self.copy_collations(&[c.col], &[col]);
@@ -122,6 +121,20 @@ impl Binder<'_> {
             exprs.push((col, value));
         }
         Ok(BoundQuery { rel: Rel::Project { input: Box::new(bound.rel), exprs }, ..bound })
+    }
+
+    /// A value of the type that an earlier release recorded for its column.
+    fn as_recorded(&mut self, value: Expr, ty: &DataType) -> Result<Expr> {
+        // Before version 6, a slice of a vector had the vector's type. Its subscripts must still begin at 1.
+        if matches!(ty, DataType::Int2Vector | DataType::OidVector) && value.ty().is_array() {
+            let ends =
+                [parts::FROM_START, parts::TO_END].map(|end| Expr::Const(Datum::Int(end), DataType::Int8));
+            let bounds = Expr::Array { elements: ends.to_vec(), ty: DataType::array(DataType::Int8) };
+            return Ok(crate::collated::call(&parts::SLICE, vec![value, bounds], ty.clone()));
+        }
+        // Every type casts to and from text.
+        let text = self.built_in_cast(value, &DataType::Text, CastContext::Explicit, 0)?;
+        self.built_in_cast(text, ty, CastContext::Explicit, 0)
     }
 
     /// Binds parts of a stored text, as parts of this statement.
