@@ -100,11 +100,12 @@ impl Alteration {
             && self.keys.is_empty()
     }
 
-    /// The expressions that a rewrite evaluates for existing rows: their new values, and the checks of these.
+    /// The expressions that a rewrite evaluates for existing rows: their new values, and the
+    /// [parts of checks](replace::text_parts) that may depend on a format.
     pub(crate) fn conversions(&self) -> impl Iterator<Item = &Expr> {
         let values =
             self.slots.iter().flat_map(|slot| slot.using.iter().map(|(e, _)| e).chain(&slot.default));
-        values.chain(self.checks.iter().map(|(_, condition)| condition))
+        values.chain(self.checks.iter().flat_map(|(_, condition)| replace::text_parts(condition)))
     }
 
     /// All catalog changes of the statement, with the jobs that delete the old storage or the dropped indexes.

@@ -46,6 +46,21 @@ pub(crate) fn needs_formats<'e>(
     })
 }
 
+/// The parts of a check that may print or parse a value. Its other comparisons and arithmetic depend on no format.
+pub(crate) fn text_parts(check: &Expr) -> Vec<&Expr> {
+    let is_text = |e: &Expr| {
+        let ty = e.ty();
+        let ty = ty.element().as_ref().unwrap_or(&ty).of_values();
+        ty.is_string() || matches!(ty, DataType::Json | DataType::Jsonb) || ty.pg_name() == "xml"
+    };
+    let mut operands = Vec::new();
+    check.for_each_child(&mut |operand| operands.push(operand));
+    if matches!(check, Expr::Routine { .. }) || is_text(check) || operands.iter().copied().any(is_text) {
+        return vec![check];
+    }
+    operands.into_iter().flat_map(text_parts).collect()
+}
+
 /// `true` for a call that reads a changed format, although none of its types has that format.
 fn reads_other_format(e: &Expr, own: &Formats) -> bool {
     let (Expr::Call { function, .. } | Expr::AnyAll { function, .. }) = e else { return false };

@@ -678,3 +678,15 @@ async fn an_update_that_shifts_the_random_values_of_a_rewrite_keeps_their_indexe
     run(&mut tool, "commit").await;
     run(&mut app, "select meridian.check_table('t')").await;
 }
+
+#[tokio::test]
+async fn a_check_that_prints_nothing_keeps_a_rewrite_online_under_any_format() {
+    let (_world, mut tool, _app) = world().await;
+    run(&mut tool, "insert into t select g, g, g, 1 from generate_series(100, 300) g").await;
+    run(&mut tool, "set intervalstyle = iso_8601").await;
+    run(&mut tool, "set schema_change_locking = 'refuse'").await;
+    let change = "alter table t alter a type numeric, add check";
+    let told = run_block(&mut tool, &format!("{change} (make_interval(id)::text <> '')")).await;
+    assert!(told.contains("55000"), "{told}");
+    run(&mut tool, &format!("{change} (make_interval(id) > '0' and b <> '')")).await;
+}
