@@ -374,6 +374,7 @@ async fn a_change_that_must_lock_says_so_beforehand() {
             "has written table \"p\"",
         ),
         ("lock table t in share mode", "alter table t add check (a > 0)", "has locked or read the table"),
+        ("lock t in row share mode", "alter table t add check (a > 0)", "has locked or read the table"),
         (
             "create function f(int) returns int immutable return 1",
             "create index on t (f(a))",

@@ -44,7 +44,7 @@ impl Session {
             if awaits_writers {
                 lock_table(&statement, table, locking).await?;
             } else if !self.txn.modes.read_only || self.txn.attempt.kv_read_only {
-                // A mode below SHARE stops no writer. In a transaction that only reads, not even one that locks ranges.
+                // This lock stops only writers that lock ranges. A transaction that only reads must not stop even those.
                 lock_table_start(&statement, table, locking).await?;
             }
         }
@@ -53,7 +53,8 @@ impl Session {
         // DROP TABLE and RENAME spoil no read, and wait only for writers.
         let impact = Impact::READS | Impact::WRITES;
         crate::carry::keep_in_place(&mut self.client, &mut self.txn, locked, impact).await?;
-        self.txn.guards.note_lock_table(if awaits_writers { tables } else { &[] });
+        // Every mode counts: a scaffold's job could wait for the lock, and no lock follows a rewrite.
+        self.txn.guards.note_lock_table(tables);
         statement.deferred.footprint(|footprint| footprint.table_locks += tables.len() as u64);
         Ok("LOCK TABLE")
     }

@@ -232,7 +232,7 @@ impl Guards {
         !self.locked_guards().is_empty()
     }
 
-    /// The tables whose writers wait: for a guard, or for LOCK TABLE.
+    /// The tables that are locked: for a guard, or by LOCK TABLE in any mode.
     pub(crate) fn locked_tables(&self) -> Vec<TableId> {
         [self.locked_guards(), self.named.clone()].concat()
     }
@@ -247,7 +247,7 @@ impl Guards {
             })
     }
 
-    /// Records a LOCK TABLE, with the tables whose writers it stops.
+    /// Records a LOCK TABLE.
     pub(crate) fn note_lock_table(&mut self, tables: &[TableRef]) {
         self.has_table_locks = true;
         self.named.extend(tables.iter().map(|table| table.id));
