@@ -57,7 +57,6 @@ struct Rows<'s> {
     /// For each side that the join may pad, a value that is NULL only then.
     source_witness: Option<Expr>,
     target_witness: Option<Expr>,
-    has_returning: bool,
 }
 
 impl Rows<'_> {
@@ -117,8 +116,6 @@ impl Binder<'_> {
         let reached = self.reach_target(&table);
         self.effects.accesses.target_known_as(reached, &old_cols);
         let (names, shown) = self.written_scope(&table, alias.clone(), &old_cols)?;
-        let mut target =
-            self.writable_rows(&table, (target, &old_cols), PolicyCommand::Select, false, shown)?;
         let mut around = Scope::child(parent);
         around.from = hide(names.clone());
         let source = self.table_factor(&m.source, &FromScope::default(), &around)?;
@@ -129,7 +126,7 @@ impl Binder<'_> {
         let on = conjuncts(self.condition(&m.on, &mut Cx::new(&both, Clause::JoinOn))?);
         let source_witness = has(Kind::OnlyTarget).then(|| self.add_witness(&mut source));
         let target_witness = has(Kind::OnlySource).then(|| match (is_view, routed) {
-            (true, _) => self.add_witness(&mut target),
+            (true, _) => Expr::column(self.draft.new_col(), DataType::Bool),
             // The rows of partitions have their table's oid behind their columns.
             (false, true) => Expr::column(old_cols[table.columns.len()], DataType::Oid),
             (false, false) => {
@@ -148,7 +145,6 @@ impl Binder<'_> {
             target: scope(names.beside(hide(others.clone()))),
             source_witness,
             target_witness,
-            has_returning: m.output.is_some(),
         };
         let mut written = Written::default();
         let mut clauses = Vec::with_capacity(m.clauses.len());
@@ -167,7 +163,8 @@ impl Binder<'_> {
             self.effects.accesses.target_deletes(reached);
         }
         // The count of rows, and the locks on them, would otherwise need no privilege.
-        if clauses.iter().any(|clause| matches!(clause.action, MergeAction::Nothing)) {
+        let skips = clauses.iter().any(|clause| matches!(clause.action, MergeAction::Nothing));
+        if skips {
             self.effects.accesses.target_is_read(reached);
         }
         let kind = match (has(Kind::OnlySource), has(Kind::OnlyTarget)) {
@@ -176,8 +173,7 @@ impl Binder<'_> {
             (false, true) => JoinKind::Right,
             (true, true) => JoinKind::Full,
         };
-        let input = Rel::Join { kind, left: Box::new(source), right: Box::new(target), on, lateral: false };
-        let Rows { old_cols, new_cols, source_witness, .. } = rows;
+        let Rows { old_cols, new_cols, source_witness, target_witness, .. } = rows;
         if let Some(witness) = source_witness {
             for table in &mut others.tables {
                 table.is_optional = true;
@@ -194,12 +190,49 @@ impl Binder<'_> {
             others,
         };
         let Returning { exprs: returning, change, columns } = self.returning(of_merge(m), rows, parent)?;
+        // As in PostgreSQL, the SELECT policies apply exactly if the statement needs that privilege.
+        let reads = skips || self.effects.accesses.reads_target(reached);
+        for clause in &mut clauses {
+            let cols = (&old_cols[..], &new_cols[..]);
+            self.behind_view(|b| b.add_policies(clause, &table, cols, reads, m.output.is_some()))?;
+        }
+        let mut target = self.writable_rows(&table, (target, &old_cols), None, reads, shown)?;
+        if let Some(col) = target_witness.filter(|_| is_view).and_then(|witness| witness.as_column()) {
+            target = target.extended(vec![(col, Expr::bool(true))]);
+        }
+        let input = Rel::Join { kind, left: Box::new(source), right: Box::new(target), on, lateral: false };
         let checks = self.checks(&table, &new_cols, routed)?;
         let view_checks = self.view_checks(&table, &new_cols)?;
         let routing = routed.then(|| self.routing(&table, false)).transpose()?;
         let action = LogicalAction::Merge { input, old_cols, clauses };
         let m = LogicalModify { table, action, new_cols, checks, view_checks, returning, change, routing };
         Ok(self.modify(m, columns))
+    }
+
+    /// Gives a clause the policies' conditions on its old and new rows. `reads`: the SELECT policies apply.
+    fn add_policies(
+        &mut self,
+        clause: &mut LogicalMergeClause,
+        table: &TableRef,
+        (old_cols, new_cols): (&[ColId], &[ColId]),
+        reads: bool,
+        has_returning: bool,
+    ) -> Result<()> {
+        match clause.action {
+            MergeAction::Nothing => {}
+            MergeAction::Delete => {
+                clause.allowed = self.merged_rows(table, old_cols, PolicyCommand::Delete)?
+            }
+            MergeAction::Update(_) => {
+                clause.allowed = self.merged_rows(table, old_cols, PolicyCommand::Update)?;
+                clause.checks = self.policy_checks(table, new_cols, PolicyCommand::Update, reads)?;
+            }
+            MergeAction::Insert(_) => {
+                clause.checks =
+                    self.policy_checks(table, new_cols, PolicyCommand::Insert, reads && has_returning)?;
+            }
+        }
+        Ok(())
     }
 
     /// Adds a column to a side of the join that is NULL only where the join pads that side.
@@ -260,13 +293,10 @@ impl Binder<'_> {
         let condition = clause.predicate.as_ref();
         let condition =
             condition.map(|e| self.condition(e, &mut Cx::new(scope, Clause::MergeWhen))).transpose()?;
-        let (mut allowed, mut checks) = (None, Vec::new());
         let action = match &clause.action {
             ast::MergeAction::DoNothing { .. } => MergeAction::Nothing,
             ast::MergeAction::Delete { .. } => {
                 written.deletes = true;
-                allowed =
-                    self.behind_view(|b| b.merged_rows(rows.table, &rows.old_cols, PolicyCommand::Delete))?;
                 MergeAction::Delete
             }
             ast::MergeAction::Update(update) => {
@@ -275,17 +305,9 @@ impl Binder<'_> {
                 };
                 let assignments = self.assignments(rows.table, list, scope, &rows.old_cols)?;
                 written.updated.get_or_insert_default().extend(assignments.iter().map(|(o, _)| *o));
-                allowed =
-                    self.behind_view(|b| b.merged_rows(rows.table, &rows.old_cols, PolicyCommand::Update))?;
-                checks = self.behind_view(|b| {
-                    b.policy_checks(rows.table, &rows.new_cols, PolicyCommand::Update, true)
-                })?;
                 MergeAction::Update(assignments)
             }
             ast::MergeAction::Insert(insert) => {
-                checks = self.behind_view(|b| {
-                    b.policy_checks(rows.table, &rows.new_cols, PolicyCommand::Insert, rows.has_returning)
-                })?;
                 MergeAction::Insert(self.merge_insert(insert, rows, written)?)
             }
         };
@@ -293,9 +315,9 @@ impl Binder<'_> {
             kind: rows.are(kind),
             is_matched: kind == Kind::Matched,
             condition,
-            allowed,
+            allowed: None,
             action,
-            checks,
+            checks: Vec::new(),
         })
     }
 

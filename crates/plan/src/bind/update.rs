@@ -66,7 +66,7 @@ impl Binder<'_> {
         let reads = self.effects.accesses.reads_target(reached);
         let written = |b: &mut Self| b.policy_checks(&table, &new_cols, PolicyCommand::Update, reads);
         checks.extend(self.behind_view(written)?);
-        let rel = self.writable_rows(&table, (rel, &old_cols), PolicyCommand::Update, reads, shown)?;
+        let rel = self.writable_rows(&table, (rel, &old_cols), Some(PolicyCommand::Update), reads, shown)?;
         let rel = cross(rel, joined).filter(selected);
         let view_checks = self.view_checks(&table, &new_cols)?;
         let routing = read.map(|read| self.routing_of_read(&table, &read, Some(&assignments))).transpose()?;
@@ -116,7 +116,7 @@ impl Binder<'_> {
         let Returning { exprs: returning, change, columns: out } =
             self.returning(d.returning.as_deref(), rows, parent)?;
         let reads = self.effects.accesses.reads_target(reached);
-        let rel = self.writable_rows(&table, (rel, &old_cols), PolicyCommand::Delete, reads, shown)?;
+        let rel = self.writable_rows(&table, (rel, &old_cols), Some(PolicyCommand::Delete), reads, shown)?;
         let rel = cross(rel, joined).filter(selected);
         let new_cols = old_cols.clone();
         let action = LogicalAction::Delete { input: rel, old_cols };
@@ -191,17 +191,17 @@ impl Binder<'_> {
     }
 
     /// Filters the target's rows by its policies and by the conditions of the views written through. If the write
-    /// `reads` a column, the SELECT policies apply too.
+    /// `reads` a column, the SELECT policies apply too. MERGE has no `command`, because it fails at a refused row.
     pub(super) fn writable_rows(
         &mut self,
         table: &TableRef,
         (rel, cols): (Rel, &[ColId]),
-        command: PolicyCommand,
+        command: Option<PolicyCommand>,
         reads: bool,
         of_views: Vec<Expr>,
     ) -> Result<Rel> {
-        let commands: &[_] = if reads { &[command, PolicyCommand::Select] } else { &[command] };
-        let rel = self.behind_view(|b| b.guarded_for(table, rel, cols, commands))?;
+        let commands: Vec<_> = command.into_iter().chain(reads.then_some(PolicyCommand::Select)).collect();
+        let rel = self.behind_view(|b| b.guarded_for(table, rel, cols, &commands))?;
         Ok(behind_barrier(rel.filter(of_views), self.is_behind_barrier()))
     }
 
