@@ -231,7 +231,8 @@ pub struct Subquery {
     pub is_volatile: bool,
     /// The plan reads the work table of a recursive query around it, so its answers hold for one step only.
     pub reads_work: bool,
-    /// Copies with the same identity share one result. With `args` it lasts for one run of the enclosing subquery.
+    /// Copies with the same identity share one result. With `args` it lasts for one run of the enclosing subquery,
+    /// or for one left row of a lateral join.
     pub shared: Option<Arc<SharedResult>>,
     /// The type of the value.
     pub ty: DataType,

@@ -12,7 +12,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
 
 use meridian_datum::{ArrayValue, Batch, Column, Datum, Result, SqlError, SqlState, lookup_aggregate};
-use meridian_plan::expr::{Subquery, SubqueryComparison, SubqueryKind};
+use meridian_plan::expr::{SharedResult, Subquery, SubqueryComparison, SubqueryKind};
 use meridian_plan::{Expr, same_value};
 use meridian_tuning::{shortcut, tunable};
 use parking_lot::Mutex;
@@ -177,6 +177,13 @@ impl SubqueryCache {
     /// Drops the answers that came from a work table, before the next step of a recursive query.
     pub(crate) fn forget_step(&self) {
         self.forget_since(&HashSet::new());
+    }
+
+    /// Drops the rows of these subqueries, before the next left row of a lateral join.
+    pub(crate) fn forget(&self, shared: &[Arc<SharedResult>]) {
+        for of in shared {
+            self.rows.lock().remove(&address::<SharedResult>(of));
+        }
     }
 
     /// Drops the transient answers, except for those of the `earlier` subqueries.

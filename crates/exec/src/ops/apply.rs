@@ -93,6 +93,7 @@ async fn run_row(ctx: Ctx<'_>, apply: &Apply, left: &Batch, row: usize, slot: &S
     };
     let width: usize = left.columns().iter().map(|c| c.get(row).heap_size()).sum();
     let rows_max = (super::BATCH_BYTES.get() / width.max(1)).max(1);
+    ctx.stmt.subqueries.forget(&apply.shared);
     let mut right = build(Ctx { outer: &args, ..ctx }, &apply.right)?;
     let mut has_match = false;
     'right: while let Some(batch) = right.next().await? {

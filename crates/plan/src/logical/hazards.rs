@@ -19,7 +19,7 @@ impl Hazards {
     /// A volatile call outside of subqueries.
     pub(super) const CALL: Hazards = Hazards(1);
     /// A correlated subquery with a volatile call, which runs for each row.
-    const CORRELATED: Hazards = Hazards(2);
+    pub(super) const CORRELATED: Hazards = Hazards(2);
     /// Any other subquery with a volatile call. It is a constant once it has run, but a copy would run again.
     const ONCE: Hazards = Hazards(4);
     /// State may be changed or observed between two rows. Random numbers do neither.

@@ -65,19 +65,23 @@ impl Expr {
     /// Makes all later clones of its uncorrelated volatile subqueries share one run. An expression that
     /// [may move](Expr::may_move) can then be cloned.
     pub(crate) fn share_subqueries(&mut self) {
-        self.share_subqueries_over(&ColSet::new());
+        self.share_subqueries_over(&ColSet::new(), &mut Vec::new());
     }
 
-    /// The same for the subqueries that read only the `outer` columns.
-    fn share_subqueries_over(&mut self, outer: &ColSet) {
+    /// The same for the subqueries that read only the `outer` columns. The correlated ones that were not shared before
+    /// are added to `new`.
+    fn share_subqueries_over(&mut self, outer: &ColSet, new: &mut Vec<Arc<SharedResult>>) {
         if let Expr::Unplanned(u) = self {
             if u.rel.may_move() || !u.rel.free_cols().is_subset(outer) {
-                u.rel.for_each_expr_mut(&mut |e| e.share_subqueries_over(outer));
-            } else {
-                u.shared.get_or_insert_with(|| Arc::new(SharedResult));
+                u.rel.for_each_expr_mut(&mut |e| e.share_subqueries_over(outer, new));
+            } else if u.shared.is_none() {
+                u.shared = Some(Arc::new(SharedResult));
+                if !u.rel.free_cols().is_empty() {
+                    new.extend(u.shared.clone());
+                }
             }
         }
-        self.for_each_child_mut(&mut |child| child.share_subqueries_over(outer));
+        self.for_each_child_mut(&mut |child| child.share_subqueries_over(outer, new));
     }
 
     /// An operand of which all clones within one aggregate call have one value for a row.
@@ -109,8 +113,32 @@ impl Rel {
     pub(crate) fn share_subqueries_of_run(&mut self) {
         if !self.may_move() {
             let outer = self.free_cols();
-            self.for_each_expr_mut(&mut |e| e.share_subqueries_over(&outer));
+            self.for_each_expr_mut(&mut |e| e.share_subqueries_over(&outer, &mut Vec::new()));
         }
+    }
+
+    /// The same for the right side of a lateral join: returns the new tree, and the subqueries that run once for each
+    /// left row. `None` if there are none. PostgreSQL merges a plain query into the join, so its conditions run for
+    /// each joined row.
+    pub(crate) fn with_subqueries_of_left_row(&self) -> Option<(Rel, Vec<Arc<SharedResult>>)> {
+        let is_own_query = |rel: &Rel| match rel {
+            Rel::Project { exprs, .. } => exprs.iter().any(|(_, e)| !e.may_copy()),
+            Rel::Aggregate(_)
+            | Rel::Window { .. }
+            | Rel::Distinct { .. }
+            | Rel::DistinctOn { .. }
+            | Rel::Sort { .. }
+            | Rel::Lock { .. }
+            | Rel::Limit { .. }
+            | Rel::SetOp(_) => true,
+            _ => false,
+        };
+        if !self.hazards().has(Hazards::CORRELATED) || !self.any(&is_own_query) {
+            return None;
+        }
+        let (mut rel, outer, mut new) = (self.clone(), self.free_cols(), Vec::new());
+        rel.for_each_expr_mut(&mut |e| e.share_subqueries_over(&outer, &mut new));
+        (!new.is_empty()).then_some((rel, new))
     }
 
     /// `true` if the tree may be run for other rows than the query has it run for.

@@ -120,7 +120,14 @@ impl Lowerer<'_> {
         let args = self.frame_args(frame, &row.cols)?;
         let (types, cols) = output(JoinKind::Inner, &row, &rows);
         let (count, ordered) = (rows.plan.rows, rows.ordered);
-        let apply = Apply { kind: JoinKind::Inner, left: row.plan, right: rows.plan, args, on: None };
+        let apply = Apply {
+            kind: JoinKind::Inner,
+            left: row.plan,
+            right: rows.plan,
+            args,
+            shared: Vec::new(),
+            on: None,
+        };
         let both = Lowered { plan: plan(Operator::Apply(Box::new(apply)), types, count), cols, ordered };
         Ok(Lowered { plan: arrange(both, &rows.cols)?, cols: rows.cols, ordered })
     }

@@ -1,6 +1,7 @@
 //! Joins: by key, by hash, by merging, by trying all pairs, or by running the right side for every left row.
 
 use std::borrow::Cow;
+use std::sync::Arc;
 
 use meridian_catalog::{IndexDesc, IndexState};
 use meridian_datum::{DataType, Result};
@@ -11,7 +12,7 @@ use super::access::{stored_columns, types_of};
 use super::merge::Merging;
 use super::partial::{self, Row};
 use super::{Demand, Lowered, Lowerer, plan};
-use crate::expr::Expr;
+use crate::expr::{Expr, SharedResult};
 use crate::logical::{ColId, ColSet, Conjuncts, Get, Order, Rel, lookup_conditions};
 use crate::optimize::{cost, looked_up, said_by_all_arms};
 use crate::physical::{Apply, EntryFilter, HashJoin, JoinKind, LookupJoin, NestedLoopJoin, Operator};
@@ -67,8 +68,14 @@ impl Lowerer<'_> {
             return Ok(lowered);
         }
         if lateral {
+            let (own, shared) = right.with_subqueries_of_left_row().unzip();
             let is_one_row = matches!(left, Rel::Project { input, .. } if matches!(&**input, Rel::Values { rows, .. } if rows.len() == 1));
-            if is_one_row && kind == JoinKind::Inner && on.is_empty() && !needed.intersects(&left.col_set()) {
+            if is_one_row
+                && own.is_none()
+                && kind == JoinKind::Inner
+                && on.is_empty()
+                && !needed.intersects(&left.col_set())
+            {
                 return self.after_row(left, |lowerer| lowerer.rel(right, demand.clone()));
             }
             let wanted = demand.wanted(&self.est).filter(|_| self.is_enabled(PlanMethod::EarlyRows));
@@ -81,7 +88,8 @@ impl Lowerer<'_> {
                 },
                 None => Demand::default(),
             };
-            return self.apply_to(kind, (left, of_left), right, on, needed);
+            let right = own.as_ref().unwrap_or(right);
+            return self.apply_to(kind, (left, of_left), right, on, needed, shared.unwrap_or_default());
         }
         let right = &*without_projection(right, &needed);
         let (lcols, rcols) = (left.all_cols(), right.all_cols());
@@ -310,7 +318,7 @@ impl Lowerer<'_> {
         on: &[Expr],
         needed: ColSet,
     ) -> Result<Lowered> {
-        self.apply_to(kind, (left, Demand::default()), right, on, needed)
+        self.apply_to(kind, (left, Demand::default()), right, on, needed, Vec::new())
     }
 
     /// The same where the left side is asked for more than its columns. Its order is kept.
@@ -321,6 +329,7 @@ impl Lowerer<'_> {
         right: &Rel,
         on: &[Expr],
         needed: ColSet,
+        shared: Vec<Arc<SharedResult>>,
     ) -> Result<Lowered> {
         let mut left_needed = needed.clone();
         left_needed.union(&right.free_cols());
@@ -337,7 +346,7 @@ impl Lowerer<'_> {
         let on = self.conjunction(on, &both)?;
         let rows = (l.plan.rows * r.plan.rows).max(1.0);
         let (types, cols) = output(kind, &l, &r);
-        let node = Apply { kind, left: l.plan, right: r.plan, args, on };
+        let node = Apply { kind, left: l.plan, right: r.plan, args, shared, on };
         Ok(Lowered { plan: plan(Operator::Apply(Box::new(node)), types, rows), cols, ordered })
     }
 

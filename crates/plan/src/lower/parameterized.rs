@@ -81,7 +81,7 @@ impl Lowerer<'_> {
             return Ok(None);
         }
         let mut lowered =
-            self.apply_to(kind, (outer, asked.of_left), &narrowed, &kept, asked.needed.clone())?;
+            self.apply_to(kind, (outer, asked.of_left), &narrowed, &kept, asked.needed.clone(), Vec::new())?;
         lowered.plan.rows = asked.rows;
         Ok(Some(lowered))
     }

@@ -6,7 +6,7 @@ use meridian_catalog::{IndexId, TableRef};
 use meridian_kv_api::Locking;
 
 use super::Plan;
-use crate::expr::Expr;
+use crate::expr::{Expr, SharedResult};
 
 /// What a join yields.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -138,6 +138,8 @@ pub struct Apply {
     pub right: Plan,
     /// Over the left row.
     pub args: Vec<Expr>,
+    /// The volatile subqueries in `right` whose results last for one left row.
+    pub shared: Vec<Arc<SharedResult>>,
     /// Condition over left and right row.
     pub on: Option<Expr>,
 }
