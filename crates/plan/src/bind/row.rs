@@ -83,9 +83,9 @@ const NEVER_NULL: &str = "\0never null";
 /// The hidden column of a function in FROM that gives values rather than rows.
 const SCALAR: &str = "\0scalar";
 
-/// Marks a table as the result of such a function.
-pub(super) fn scalar_column() -> ScopeColumn {
-    ScopeColumn { name: SCALAR.into(), expr: Expr::bool(true), hidden: true, origin: (0, 0) }
+/// Marks a table as the result of such a function. `is_renamed`: an alias names the column, as in `f() x(y)`.
+pub(super) fn scalar_column(is_renamed: bool) -> ScopeColumn {
+    ScopeColumn { name: SCALAR.into(), expr: Expr::bool(is_renamed), hidden: true, origin: (0, 0) }
 }
 
 /// The column that the name of such a table stands for, whatever the column is called.
@@ -191,11 +191,13 @@ impl Binder<'_> {
     }
 
     /// The row around `value`, if `e` was bound to it as the name of a function's table. Programs that were written for
-    /// releases up to 0.5 pass the `x` of `f() x(y)` to `row_to_json`, which takes only rows.
+    /// releases up to 0.5 pass `x.*`, or the `x` of `f() x(y)`, to `row_to_json`, which takes only rows.
     pub(super) fn row_around(&mut self, e: &ast::Expr, value: &Expr, scope: &Scope<'_>) -> Option<Expr> {
-        let ast::Expr::Identifier(name) = e else { return None };
+        let (name, is_starred) = named_row(e)?;
         let table = find_table(scope, None, &super::name_of(name))?;
-        if only_value(table)?.expr.as_column()? != value.as_column()? {
+        let mark = table.columns.iter().find(|c| &*c.name == SCALAR)?;
+        let was_row = is_starred || mark.expr.as_const() == Some(&Datum::Bool(true));
+        if !was_row || only_value(table)?.expr.as_column()? != value.as_column()? {
             return None;
         }
         let since = self.findings.as_ref().map(|findings| findings.begin());

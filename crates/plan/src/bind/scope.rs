@@ -316,7 +316,7 @@ impl Binder<'_> {
                 .at(position));
         }
         if is_whole_row(name) {
-            return Ok(self.row_value(t));
+            return Ok(self.starred(t, position));
         }
         let mut found: Option<&ScopeColumn> = None;
         // A join may have got another column of this name since its text was stored.
@@ -347,7 +347,7 @@ impl Binder<'_> {
                 return Ok(column);
             }
             if !self.resolver.routines_named(name).is_empty() {
-                let row = self.row_value(t);
+                let row = self.starred(t, position);
                 if let Some(call) = self.computed_field(row, name, position)? {
                     return Ok(call);
                 }
@@ -367,6 +367,18 @@ impl Binder<'_> {
             return Ok(row);
         }
         Ok(c.expr.clone())
+    }
+
+    /// `table.*` as one value. For a scalar function that is its column, which CREATE prints by name. So in stored
+    /// text the star still means a row, as it did for the release that printed it.
+    fn starred(&mut self, table: &ScopeTable, position: u32) -> Expr {
+        match super::row::only_value(table) {
+            Some(value) if !self.resolver.reads_stored_text() => {
+                self.note_ref(value, table, position);
+                value.expr.clone()
+            }
+            _ => self.row_value(table),
+        }
     }
 
     /// `label.record` as a whole row, and the system columns of a trigger's NEW and OLD.

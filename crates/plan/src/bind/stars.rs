@@ -7,7 +7,7 @@ use sqlparser::ast::{self, VisitMut};
 
 use super::Binder;
 use super::expr::{Clause, Cx};
-use super::scope::Scope;
+use super::scope::{Scope, find_table};
 use crate::parse::markers::{is_whole_row, whole_row};
 
 /// `true` for `t.*`, with or without its marker.
@@ -74,7 +74,15 @@ impl Binder<'_> {
                     row.content.push(e);
                     continue;
                 }
-                let ty = self.expr(&for_star(&e, whole_row()), &mut Cx::new(scope, Clause::Values))?.ty();
+                let whole = for_star(&e, whole_row());
+                if let Some((name, true)) = super::row::named_row(&whole)
+                    && let Some(table) = find_table(scope, None, &super::name_of(name))
+                    && let Some(only) = super::row::only_value(table)
+                {
+                    row.content.push(for_star(&e, ast::Ident::with_quote('"', &*only.name)));
+                    continue;
+                }
+                let ty = self.expr(&whole, &mut Cx::new(scope, Clause::Values))?.ty();
                 for field in ty.base().fields() {
                     row.content.push(for_star(&e, ast::Ident::with_quote('"', field.name.as_str())));
                 }

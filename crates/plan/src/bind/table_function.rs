@@ -72,6 +72,22 @@ fn names_whole_domain(alias: &ast::TableAlias, result: &DataType) -> bool {
         && (row.fields().len() > 1 || first == name_of(&alias.name))
 }
 
+/// `true` if the function's columns are the fields of rows, even if there is only one.
+fn has_fields(function: &SetFunction) -> bool {
+    matches!(function, SetFunction::Given(_) | SetFunction::JsonRecords { .. })
+        || matches!(function, SetFunction::Routine(r) if r.gives_rows())
+}
+
+/// `true` if a function of one column gives values rather than rows.
+fn gives_values(function: &SetFunction, args: &[Expr]) -> bool {
+    match (function, args) {
+        // ROWS FROM has wrapped the value of a function that yields no rows.
+        (SetFunction::Lockstep(_), [Expr::Row(_)]) => true,
+        (SetFunction::Lockstep(each), _) => !each.iter().any(|(function, _)| has_fields(function)),
+        _ => !has_fields(function),
+    }
+}
+
 /// The ranges of a multirange, as an array.
 static RANGES: FunctionDef = FunctionDef {
     name: "unnest",
@@ -185,9 +201,8 @@ impl Binder<'_> {
         // A function's only column takes the alias of the table.
         let is_named = matches!(&function, SetFunction::Rows(def) if def.columns[0].0 != def.name)
             || matches!(&function, SetFunction::Routine(r) if r.output_name().is_some());
-        let has_fields = matches!(&function, SetFunction::Given(_) | SetFunction::JsonRecords { .. })
-            || matches!(&function, SetFunction::Routine(r) if r.gives_rows());
-        let single = outputs.len() == 1 + usize::from(ordinality) && !is_named && !has_fields;
+        let single = outputs.len() == 1 + usize::from(ordinality) && !is_named && !has_fields(&function);
+        let is_scalar = outputs.len() == 1 && !ordinality && gives_values(&function, &args);
         let columns: Vec<ScopeColumn> = outputs
             .iter()
             .zip(&cols)
@@ -271,8 +286,10 @@ impl Binder<'_> {
             },
         };
         item.scope.tables[0].columns.extend(row_type);
-        let is_renamed = single && !ordinality && alias.is_some_and(|alias| !alias.columns.is_empty());
-        item.scope.tables[0].columns.extend(is_renamed.then(super::row::scalar_column));
+        if is_scalar {
+            let is_renamed = single && alias.is_some_and(|alias| !alias.columns.is_empty());
+            item.scope.tables[0].columns.push(super::row::scalar_column(is_renamed));
+        }
         if let Some(value) = value {
             let name = item.scope.tables[0].alias.clone();
             if item.scope.columns.iter().all(|(c, _)| c.name != name) {

@@ -128,6 +128,10 @@ impl<'q> Writer<'_, 'q> {
         for arg in args {
             match arg {
                 _ if !is_star(arg) => items.push(self.settled(arg).map(|node| self.unexpanded(arg, node))?),
+                // The star of a scalar function is its value.
+                ast::Expr::CompoundIdentifier(_) if self.row_named_by(arg).is_none() => {
+                    items.push(self.settled(arg)?)
+                }
                 ast::Expr::CompoundIdentifier(_) => items.extend(self.columns_of_star(arg)?),
                 _ => {
                     for at in 0..self.ty(arg).fields().len() {
