@@ -67,6 +67,20 @@ impl CursorScan {
             snapshot.or_else(|| after_locked_rows(stmt).ok())
         });
     }
+
+    /// `true` if the query locks its rows.
+    pub fn locks(&self) -> bool {
+        self.keys.are_locked
+    }
+
+    /// `true` if the cursor passes over the row with these key columns. As in PostgreSQL, a cursor that locks its rows
+    /// does not give those that its transaction has updated or deleted since it was opened.
+    pub fn skips(self: &Arc<Self>, stmt: &Statement, values: &[Datum]) -> bool {
+        self.locks()
+            && self.keys.layout.row(&self.catalog, values).is_some_and(|(table, key)| {
+                stmt.deferred.tracker(|tracker| tracker.moves.has_changed(self, table.id, key))
+            })
+    }
 }
 
 /// The snapshot of the last statement, if it has made one.

@@ -1,6 +1,7 @@
 //! The log of the rows that a transaction deletes or gives other keys, while it has cursors on their tables.
+//! For a cursor that locks its rows, it also has those that are updated in place.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::sync::{Arc, Weak};
 
@@ -43,6 +44,9 @@ struct Watched {
 #[derive(Debug)]
 struct Log {
     entries: BTreeMap<(TableId, Vec<Datum>, Step), Option<Vec<Datum>>>,
+    /// The rows that were updated under their keys. They have a memory limit of their own, so they never crowd out moves.
+    updates: BTreeSet<(TableId, Vec<Datum>, Step)>,
+    update_bytes: usize,
     /// The steps that rollbacks have undone, ascending and disjoint.
     undone: Vec<Range<Step>>,
     bytes: usize,
@@ -88,10 +92,7 @@ impl Moves {
         if !scans.any(|scan| scan.tables.contains(&table)) {
             return;
         }
-        let log = self.log.get_or_insert_with(|| {
-            let memory = account.node().holding();
-            Box::new(Log { entries: BTreeMap::new(), undone: Vec::new(), bytes: 0, memory, is_full: false })
-        });
+        let log = self.log.get_or_insert_with(|| Box::new(Log::new(account)));
         while !log.is_full
             && let Some((from, to)) = moves.next()
         {
@@ -101,12 +102,47 @@ impl Moves {
             log.entries.insert((table, from, self.next), to);
             log.is_full = log.bytes > account.limits().0;
         }
-        log.memory.set(log.bytes);
+        log.memory.set(log.bytes + log.update_bytes);
         self.next += 1;
         if log.is_full && adds_rows {
             self.watched.iter_mut().for_each(|watched| watched.first = None);
             self.log = None;
         }
+    }
+
+    /// Logs rows that were updated under their keys, if a locking cursor needs them and the memory limit allows.
+    pub(super) fn note_updates(
+        &mut self,
+        table: TableId,
+        keys: &mut dyn Iterator<Item = Vec<Datum>>,
+        account: &MemoryAccount,
+    ) {
+        self.forget_closed();
+        let mut scans = self.watched.iter().filter_map(|watched| watched.first.and(watched.scan.upgrade()));
+        if !scans.any(|scan| scan.keys.are_locked && scan.tables.contains(&table)) {
+            return;
+        }
+        let log = self.log.get_or_insert_with(|| Box::new(Log::new(account)));
+        while log.update_bytes <= account.limits().0
+            && let Some(key) = keys.next()
+        {
+            log.update_bytes +=
+                ENTRY_BYTES + key.iter().map(|value| size_of::<Datum>() + value.heap_size()).sum::<usize>();
+            log.updates.insert((table, key, self.next));
+        }
+        log.memory.set(log.bytes + log.update_bytes);
+        self.next += 1;
+    }
+
+    /// `true` if the log has an update or the deletion of the row that a scan has seen under `key`.
+    pub(super) fn has_changed(&self, scan: &Arc<CursorScan>, table: TableId, key: Vec<Datum>) -> bool {
+        let first = self.watched(scan).and_then(|watched| watched.first);
+        let (Some(first), Some(log)) = (first, &self.log) else { return false };
+        log.next_move(table, &key, first).is_some()
+            || log
+                .updates
+                .range((table, key.clone(), first)..(table, key, Step::MAX))
+                .any(|(_, _, step)| !log.is_undone(*step))
     }
 
     /// The first step that a rollback to this moment undoes.
@@ -145,6 +181,18 @@ impl Moves {
 }
 
 impl Log {
+    fn new(account: &MemoryAccount) -> Log {
+        Log {
+            entries: BTreeMap::new(),
+            updates: BTreeSet::new(),
+            update_bytes: 0,
+            undone: Vec::new(),
+            bytes: 0,
+            memory: account.node().holding(),
+            is_full: false,
+        }
+    }
+
     /// The first step from `first` on in which a row has left the key, and where it went.
     fn next_move(&self, table: TableId, key: &[Datum], first: Step) -> Option<(Step, &Option<Vec<Datum>>)> {
         let moves = self.entries.range((table, key.to_vec(), first)..(table, key.to_vec(), Step::MAX));

@@ -87,7 +87,7 @@ impl Deferred {
 }
 
 impl Statement {
-    /// Notes the primary keys that a write vacates or fills.
+    /// Notes the primary keys that a write vacates, fills or updates.
     pub(crate) fn note_keys(&self, table: TableId, primary: &IndexWriter, rows: Written<'_>) {
         let key = |row: &TableRow| primary.own_columns().map(|at| row[at].clone()).collect();
         match rows {
@@ -98,6 +98,8 @@ impl Statement {
                 if moved.peek().is_some() {
                     self.note_step(table, moved.map(|(old, new)| (key(old), Some(key(new)))), true);
                 }
+                let mut keys = old.iter().map(key);
+                self.deferred.tracker(|tracker| tracker.moves.note_updates(table, &mut keys, &self.memory));
             }
         }
     }

@@ -24,6 +24,8 @@ pub struct Cursor {
     read: Arc<Read>,
     /// The row that it stands on, from 1; 0 is before the first.
     pub at: usize,
+    /// The rows up to `at` that it has [skipped](CursorScan::skips). An absolute position does not count them.
+    skipped: usize,
     /// It can go back.
     pub scrolls: bool,
     /// A rollback has brought it back after it was handed to the client, so `at` may not be its last row.
@@ -315,6 +317,7 @@ impl<'h, 'b> Run<'h, 'b> {
         let opened = Cursor {
             read: Arc::new(Read { rows, keys, bytes, memory: Arc::new(memory) }),
             at: 0,
+            skipped: 0,
             scrolls,
             is_revived: false,
             postponed,
@@ -375,6 +378,28 @@ impl<'h, 'b> Run<'h, 'b> {
         (wanted > count).then_some(wanted)
     }
 
+    /// How many rows a move passes over besides those that it counts.
+    fn rows_to_skip(&self, name: &str, direction: Direction) -> usize {
+        let found = self.cursors(|cursors| {
+            let open = cursors.open.get(name)?;
+            let scan = open.read.rows.scan.clone().filter(|scan| scan.locks())?;
+            Some((scan, open.read.clone(), open.at, open.skipped))
+        });
+        let Some((scan, read, at, earlier)) = found else { return 0 };
+        let mut left = match direction {
+            Direction::Relative(by) | Direction::Counted(by) => by,
+            Direction::Absolute(n) => n.saturating_sub(at as i64 - earlier as i64),
+        };
+        let mut skipped = 0;
+        for key in read.keys.as_ref().and_then(|keys| keys.get(at..)).unwrap_or_default() {
+            if left <= 0 {
+                break;
+            }
+            if scan.skips(self.host.statement(), key) { skipped += 1 } else { left -= 1 }
+        }
+        skipped
+    }
+
     pub(super) async fn fetch(
         &mut self,
         cursor: &Target,
@@ -398,18 +423,23 @@ impl<'h, 'b> Run<'h, 'b> {
         if let Some(wanted) = self.rows_lacking(&name, direction) {
             Box::pin(self.fill_cursor(wanted)).await?;
         }
+        let skipped = self.rows_to_skip(&name, direction);
         let moved = self.cursors(|cursors| {
             let open = cursors.open.get_mut(&name)?;
             let count = open.read.rows.rows.len() as i64;
             let to = match direction {
-                Direction::Relative(by) | Direction::Counted(by) => (open.at as i64).saturating_add(by),
-                Direction::Absolute(n @ 0..) => n,
+                Direction::Relative(by) | Direction::Counted(by) => {
+                    (open.at as i64).saturating_add(by).saturating_add(skipped as i64)
+                }
+                Direction::Absolute(0) => 0,
+                Direction::Absolute(n @ 1..) => n.saturating_add((open.skipped + skipped) as i64),
                 Direction::Absolute(n) => count + 1 + n,
             };
             if !open.scrolls && (to < open.at as i64 || matches!(direction, Direction::Absolute(..0))) {
                 return Some(Err(only_forward()));
             }
             let from = std::mem::replace(&mut open.at, to.clamp(0, count + 1) as usize);
+            open.skipped = if open.at == 0 { 0 } else { open.skipped + skipped };
             open.is_revived = false;
             Some(Ok((from, open.clone())))
         });
@@ -426,7 +456,9 @@ impl<'h, 'b> Run<'h, 'b> {
         let fields = read.rows.fields.clone();
         self.row_count = match direction {
             // The places before the first row and behind the last one have no row.
-            Direction::Counted(_) if at != from => (at.abs_diff(from) - usize::from(row.is_none())) as u64,
+            Direction::Counted(_) if at != from => {
+                (at.abs_diff(from) - skipped - usize::from(row.is_none())) as u64
+            }
             _ => u64::from(row.is_some()),
         };
         self.set_found(self.row_count > 0)?;

@@ -247,10 +247,14 @@ impl<'h, 'b> Run<'h, 'b> {
     ) -> Result<Flow> {
         let (feed, mut runs, mut end) = (self.feeds.len() - 1, false, Flow::Next);
         while let Some(mut values) = self.feeds[feed].next().await? {
-            runs = true;
             if let Some(cursor) = cursor {
-                cursor.place.lock().key = Some(values.split_off(fields.len()));
+                let (key, scan) = (values.split_off(fields.len()), cursor.place.lock().scan.clone());
+                if scan.is_some_and(|scan| scan.skips(self.host.statement(), &key)) {
+                    continue;
+                }
+                cursor.place.lock().key = Some(key);
             }
+            runs = true;
             self.put_row(targets, RowValue { fields: fields.clone(), values }).await?;
             match self.round(label, steps).await? {
                 After::Again => {}

@@ -37,6 +37,8 @@ pub(crate) struct Running {
     tape: Tape,
     /// The number of the current row; 0 is before the first, and one more than there are is behind the last.
     at: u64,
+    /// The rows up to `at` that it has [skipped](meridian_exec::CursorScan::skips). An absolute position does not count them.
+    skipped: u64,
     /// Whether it can go back; `None` if it can until [`BEHIND_BYTES_MAX`].
     scroll: Option<bool>,
     /// The number of the first key column. These come behind the columns that the client sees.
@@ -54,6 +56,7 @@ pub(crate) struct Running {
 /// A position among rows that are all on the tape.
 pub(crate) struct Position {
     at: u64,
+    skipped: u64,
     place: CursorPlace,
 }
 
@@ -68,6 +71,7 @@ impl Running {
             error: None,
             tape,
             at: 0,
+            skipped: 0,
             scroll,
             first_key,
             place,
@@ -128,11 +132,11 @@ impl Running {
     }
 
     pub(crate) fn mark(&self) -> Position {
-        Position { at: self.at, place: self.place() }
+        Position { at: self.at, skipped: self.skipped, place: self.place() }
     }
 
-    pub(crate) fn rewind(&mut self, Position { at, place }: Position) {
-        (self.at, self.place) = (at, place);
+    pub(crate) fn rewind(&mut self, Position { at, skipped, place }: Position) {
+        (self.at, self.skipped, self.place) = (at, skipped, place);
     }
 
     pub(crate) fn is_at_start(&self) -> bool {
@@ -236,9 +240,44 @@ impl Running {
         Ok(self.is_on_row())
     }
 
+    /// `true` for a cursor that locks its rows, and so skips those that its transaction has changed.
+    fn may_skip(&self) -> bool {
+        self.place.scan.as_ref().is_some_and(|scan| scan.locks())
+    }
+
+    /// Goes on from the current row to the first that is not skipped. Returns how many rows in a row it can give from
+    /// there, `most` at most, and 0 at the end.
+    async fn skip_changed(&mut self, most: u64) -> Result<u64, SqlError> {
+        let (Some(scan), Some(first_key)) = (self.place.scan.clone(), self.first_key) else {
+            return Ok(most);
+        };
+        let statement = self.statement.clone();
+        loop {
+            let (batch, first) = self.tape.find(&statement, self.at - 1).await?;
+            let is_given = |row: &usize| {
+                let key: Vec<_> =
+                    (first_key..batch.columns().len()).map(|column| batch.get(column, *row)).collect();
+                !scan.skips(&statement, &key)
+            };
+            let given = (first..batch.len()).take(most as usize).take_while(is_given).count();
+            if given > 0 {
+                return Ok(given as u64);
+            }
+            self.skipped += 1;
+            if !self.go(self.at + 1).await? {
+                return Ok(0);
+            }
+        }
+    }
+
     /// Passes some rows in one direction, `most` at most, and returns them as the client sees them. `None` at the end.
     pub(crate) async fn next(&mut self, is_forward: bool, most: u64) -> Result<Option<Batch>, SqlError> {
         if !self.go(if is_forward { self.at + 1 } else { self.at.saturating_sub(1) }).await? {
+            return Ok(None);
+        }
+        let most =
+            if is_forward && self.may_skip() { Box::pin(self.skip_changed(most)).await? } else { most };
+        if most == 0 {
             return Ok(None);
         }
         let (batch, first) = self.tape.find(&self.statement, self.at - 1).await?;
@@ -266,6 +305,10 @@ impl Running {
     /// Goes to where a FETCH begins. Returns whether it then moves forward, and over how many rows.
     pub(crate) async fn aim(&mut self, direction: FetchDirection) -> Result<(bool, u64), SqlError> {
         use FetchDirection as D;
+        let direction = match direction {
+            D::Absolute(n @ 1..) => D::Absolute(n.saturating_add_unsigned(self.skipped)),
+            other => other,
+        };
         let row = match direction {
             D::All => return Ok((true, u64::MAX)),
             D::Forward(n @ 1..) => return Ok((true, n.unsigned_abs())),
@@ -284,7 +327,16 @@ impl Running {
                 (self.tape.count() + 1).saturating_add_signed(n)
             }
         };
-        self.go(row.saturating_sub(1)).await?;
+        if self.may_skip() && row > self.at {
+            let mut left = row - 1 - self.at;
+            while left > 0
+                && let Some(passed) = Box::pin(self.next(true, left)).await?
+            {
+                left -= passed.len() as u64;
+            }
+        } else {
+            self.go(row.saturating_sub(1)).await?;
+        }
         Ok((true, row.min(1)))
     }
 }
