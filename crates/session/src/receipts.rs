@@ -181,7 +181,7 @@ impl Txn {
     /// Makes later reads see the commits up to `at`, which has passed. Returns 25001 if the snapshot is fixed below it.
     /// The store's transaction is not replaced while it `is_in_use`.
     fn raise_snapshot(&mut self, at: Timestamp, is_in_use: bool) -> Result<()> {
-        let Some(kv) = self.attempt.kv.as_ref().filter(|_| !self.attempt.kv_is_spent) else { return Ok(()) };
+        let Some(kv) = self.attempt.kv.as_ref().filter(|_| !self.has_own_snapshots()) else { return Ok(()) };
         let snapshot = kv.read_timestamp();
         if self.attempt.kv_read_only && snapshot.is_none() && self.attempt.savepoints.is_empty() && !is_in_use
         {

@@ -298,12 +298,14 @@ impl Client {
         planned: &PlannedStatement,
         effective: &Effective,
     ) -> Result<(), SqlError> {
-        if (txn.calls.command.is_some() && txn.attempt.kv.is_some()) || !txn.needs_new_kv(planned)? {
-            return Ok(());
-        }
         let moment = past.current.as_ref().map(|past| past.at);
         // A strong read lies above every commit that has arrived.
         let is_strong = moment.is_none() && effective.staleness == Default::default();
+        if (txn.calls.command.is_some() && txn.attempt.kv.is_some())
+            || !txn.needs_new_kv(planned, is_strong)?
+        {
+            return Ok(());
+        }
         let floors = if is_strong { Floors::default() } else { self.floors(past)? };
         let kv =
             txn.new_kv(&*self.shared.kv, &self.shared.server.cluster, effective, planned, moment, floors)?;

@@ -113,6 +113,23 @@ async fn a_pipeline_may_write_after_answers_that_no_replay_repeats() {
 }
 
 #[tokio::test]
+async fn the_reads_of_a_pipeline_share_a_snapshot() {
+    for level in ["serializable", "repeatable read"] {
+        let world = World::new().await;
+        let (mut s, mut other) = (shop(&world).await, world.session().await);
+        run_block(&mut s, &format!("set default_transaction_isolation = '{level}'")).await;
+        s.parse("a", "select n from a where id = 1", &[]).await.unwrap();
+        s.parse("b", "select sum(m) from b", &[]).await.unwrap();
+        assert_eq!(execute(&mut s, "a", 0).await, "10\nSELECT 1\n");
+        run_block(&mut other, "update a set n = n - 5; update b set m = m + 5").await;
+        assert_eq!(execute(&mut s, "b", 0).await, "20\nSELECT 1\n", "{level}");
+        assert_eq!(execute(&mut s, "a", 0).await, "10\nSELECT 1\n", "{level}");
+        sync(&mut s).await;
+        assert_eq!(execute(&mut s, "b", 0).await, "25\nSELECT 1\n", "{level}");
+    }
+}
+
+#[tokio::test]
 async fn sync_closes_portals_and_ignores_a_cancel_request_before_it() {
     let world = World::new().await;
     let mut s = shop(&world).await;

@@ -102,7 +102,7 @@ impl Txn {
 
     /// `true` if the statement has its snapshot to itself, and no frontier dictates it.
     pub(super) fn may_move_snapshot(&self) -> bool {
-        self.open().is_some_and(|t| t.attempt.kv_is_spent && t.frontier().is_none())
+        self.open().is_some_and(|t| t.has_own_snapshots() && t.frontier().is_none())
     }
 }
 

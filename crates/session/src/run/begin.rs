@@ -167,7 +167,7 @@ impl Session {
         }
         let effective = self.client.settings.effective().into_owned();
         if effective.receipts.is_monotonic {
-            // Each statement of a pipeline may have its own snapshot.
+            // At READ COMMITTED, each statement of a pipeline may have its own snapshot.
             self.client.note_reads(&self.txn);
         }
         self.client.note_strict_reads(&self.txn);

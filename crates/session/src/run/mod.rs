@@ -276,7 +276,7 @@ impl Client {
 
     /// Makes a lone statement an ordinary step, because its answer can no longer be withdrawn.
     ///
-    /// Pipelined statements arrive one by one, so each read gets its own snapshot until the first write. That write
+    /// Pipelined statements arrive one by one, so they read without locks until the first write. That write
     /// replays the reads under locks. If their answers are the same, the transaction is serializable.
     fn promote_lone(&mut self, txn: &mut Txn, portals: &Portals, sink: &dyn ResultSink) {
         let Some(output) = txn.journal.lone_output() else { return };

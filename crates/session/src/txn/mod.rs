@@ -129,6 +129,8 @@ pub(crate) struct Attempt {
     pub(crate) lock_timeout: Option<Duration>,
     /// The store's transaction was a snapshot for one statement. The next statement needs a new one.
     pub(crate) kv_is_spent: bool,
+    /// The spent snapshot still serves the later reads of a pipeline.
+    pub(crate) kv_serves_reads: bool,
     /// The store's transaction may take an old snapshot.
     pub(crate) began_stale: bool,
     /// A statement may have read a table.
@@ -236,8 +238,13 @@ impl Txn {
 
     /// The timestamp at which all statements read; `None` if there is no common snapshot yet.
     pub(crate) fn snapshot_timestamp(&self) -> Option<Timestamp> {
-        let kv = self.attempt.kv.as_ref().filter(|_| !self.attempt.kv_is_spent)?;
+        let kv = self.attempt.kv.as_ref().filter(|_| !self.has_own_snapshots())?;
         kv.read_timestamp()
+    }
+
+    /// `true` if the next read gets a new snapshot, whatever the last one has seen.
+    pub(crate) fn has_own_snapshots(&self) -> bool {
+        self.attempt.kv_is_spent && !self.attempt.kv_serves_reads
     }
 
     /// `true` in an explicit or implicit block, and for a utility statement of a routine.

@@ -37,7 +37,7 @@ const NEARBY_AGE: meridian_types::Duration = meridian_types::Duration::from_secs
 /// The forecast of whether an implicit transaction will write.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Outlook {
-    /// A lone statement or a pipeline. Each read-only statement gets its own snapshot.
+    /// A lone statement or a pipeline. Above READ COMMITTED its reads share a snapshot until the first write.
     Unknown,
     /// All statements only read. Above READ COMMITTED they share one snapshot.
     Reads,
@@ -46,8 +46,13 @@ pub(crate) enum Outlook {
 }
 
 impl Txn {
-    /// `true` if the statement cannot run in the store's transaction that is open, or none is open.
-    pub(crate) fn needs_new_kv(&mut self, planned: &PlannedStatement) -> Result<bool, SqlError> {
+    /// `true` if the statement cannot run in the store's transaction that is open, or none is open. `is_strong`: it
+    /// reads the present, without staleness.
+    pub(crate) fn needs_new_kv(
+        &mut self,
+        planned: &PlannedStatement,
+        is_strong: bool,
+    ) -> Result<bool, SqlError> {
         if self.attempt.kv.is_none() {
             return Ok(true);
         }
@@ -58,6 +63,10 @@ impl Txn {
         }
         if !self.attempt.kv_is_spent {
             self.check_write_after_reads(planned)?;
+            return Ok(false);
+        }
+        let is_read = planned.is_read_only && (self.modes.read_only || !self.must_lock_ahead(planned));
+        if self.attempt.kv_serves_reads && is_read && is_strong && self.is_strict_client_statement() {
             return Ok(false);
         }
         self.check_write_after_snapshots(planned)?;
@@ -76,6 +85,7 @@ impl Txn {
         past: Option<Timestamp>,
         floors: Floors,
     ) -> Result<Arc<dyn KvTxn>, SqlError> {
+        self.attempt.kv_serves_reads = false;
         if past.or(self.modes.pinned).is_none()
             && let Some(kv) = self.begin_at_base(effective)
         {
@@ -106,7 +116,17 @@ impl Txn {
             };
             let is_shared = self.is_explicit()
                 || (self.outlook != Outlook::Unknown && planned.as_of.is_none() && !reads_committed);
-            let single_operation = !is_shared && planned.single_operation && SINGLE_OPERATION.is_allowed();
+            // The snapshot stays spent, so that a later write or BEGIN replaces it.
+            self.attempt.kv_serves_reads = !is_shared
+                && self.has_more
+                && !reads_committed
+                && staleness == Staleness::Strong
+                && past.or(self.frontier()).is_none()
+                && self.is_strict_client_statement();
+            let single_operation = !is_shared
+                && !self.attempt.kv_serves_reads
+                && planned.single_operation
+                && SINGLE_OPERATION.is_allowed();
             self.attempt.kv_is_spent = !is_shared;
             self.attempt.began_stale = matches!(bound, ReadBound::AtLeast(_));
             let options = ReadOnlyOptions { bound, single_operation };
@@ -162,6 +182,11 @@ impl Txn {
         Ok(Arc::from(kv))
     }
 
+    /// `false` for a statement of a routine, and for one that reads a tentative state.
+    fn is_strict_client_statement(&self) -> bool {
+        !self.calls.is_nested() && !self.available.is_at_base()
+    }
+
     /// The keys of the tables that a statement uses.
     fn spans_of(&self, planned: &PlannedStatement) -> Vec<Span> {
         let Some(lease) = &self.attempt.lease else { return Vec::new() };
@@ -214,7 +239,7 @@ impl Txn {
                 || matches!(&planned.plan, StatementPlan::Explain(explain) if explain.analyze))
     }
 
-    /// Returns a conflict for the first write of a pipeline whose reads had a snapshot each. If the journal is lost,
+    /// Returns a conflict for the first write of a pipeline whose reads took no locks. If the journal is lost,
     /// the write proceeds and those reads are not validated.
     fn check_write_after_snapshots(&mut self, planned: &PlannedStatement) -> Result<(), SqlError> {
         let is_pipeline = !self.is_explicit() && self.outlook == Outlook::Unknown;
