@@ -79,6 +79,10 @@ impl DdlBinder<'_> {
                 }
                 Ok(())
             }
+            ConstraintKind::InheritedCheck(text) => {
+                let bound = self.with_binder(|b| b.stored_check(text, d))?;
+                Self::add_check(name, (text.clone(), bound), not_valid, c.enforced, d)
+            }
             ConstraintKind::ForeignKey(key) => self.foreign_key(key, c, not_valid, d),
             ConstraintKind::Exclude(exclude) => {
                 self.exclusion(exclude, name, c.timing, d)?;

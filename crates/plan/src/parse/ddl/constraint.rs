@@ -49,7 +49,7 @@ pub(super) fn of_table(c: &mut Cursor<'_>) -> Result<(Constraint, bool)> {
         ConstraintKind::Unique(_) | ConstraintKind::UsingIndex { .. } => ("UNIQUE", true, false),
         ConstraintKind::Exclude(_) => ("EXCLUDE", true, false),
         ConstraintKind::ForeignKey(_) => ("FOREIGN KEY", true, true),
-        ConstraintKind::Check { .. } => ("CHECK", false, true),
+        ConstraintKind::Check { .. } | ConstraintKind::InheritedCheck(_) => ("CHECK", false, true),
         ConstraintKind::NotNull { .. } => ("NOT NULL", false, false),
     };
     let timing = said.timing.unwrap_or_default();

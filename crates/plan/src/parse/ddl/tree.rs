@@ -194,6 +194,8 @@ pub(crate) enum ConstraintKind {
         condition: Box<Expr>,
         no_inherit: bool,
     },
+    /// The stored text of a parent's check, which a child gets as it is. No statement is parsed as this.
+    InheritedCheck(String),
     ForeignKey(ForeignKey),
     Exclude(Exclude),
     NotNull {

@@ -15,8 +15,8 @@ use crate::bind::ddl::stored::plain_ident;
 use crate::bind::definition::{definition_of, new_columns};
 use crate::bind::name_of;
 use crate::ddl::{AlterAction, Ddl, NewColumn};
+use crate::parse::IdentityChange;
 use crate::parse::ddl::{ColumnChange, ColumnOption, Constraint, ConstraintKind, TableAction};
-use crate::parse::{IdentityChange, parse_expression};
 
 /// An action's effect on a column or a check, as far as inheritance cares. Drops come first, to free their names.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -67,7 +67,7 @@ impl DdlBinder<'_> {
             });
         }
         let mut actions = self.alter_actions(&table, &own)?;
-        let mut passed = descending(&table, &own, &actions)?;
+        let mut passed = descending(&table, &own, &actions);
         actions.extend(self.enforce_checks(&table, &enforced)?);
         let mut changes = Vec::new();
         for child in parents_first(snapshot, table.id) {
@@ -214,7 +214,10 @@ fn effect_of(op: &TableAction) -> Option<(Effect, NamedPart)> {
             _ => (Effect::Adjust, of_column(column)),
         },
         TableAction::AddConstraint { constraint, .. }
-            if matches!(constraint.kind, ConstraintKind::Check { .. }) =>
+            if matches!(
+                constraint.kind,
+                ConstraintKind::Check { .. } | ConstraintKind::InheritedCheck(_)
+            ) =>
         {
             (Effect::Add, of_check(constraint.name.as_deref()?))
         }
@@ -227,11 +230,7 @@ fn effect_of(op: &TableAction) -> Option<(Effect, NamedPart)> {
 }
 
 /// The actions that a table passes on. Checks come from its bound `actions`, where they have their names.
-fn descending(
-    table: &TableRef,
-    operations: &[TableAction],
-    actions: &[AlterAction],
-) -> Result<Vec<Descending>> {
+fn descending(table: &TableRef, operations: &[TableAction], actions: &[AlterAction]) -> Vec<Descending> {
     let mut ops: Vec<TableAction> = Vec::new();
     let mut added = Vec::new();
     for op in operations {
@@ -281,13 +280,9 @@ fn descending(
                     .iter()
                     .any(|a| matches!(a, AlterAction::SetHint(part, Hint::NoInherit, _) if *part == own))
                 {
-                    let kind = ConstraintKind::Check {
-                        condition: Box::new(parse_expression(&check.expr)?),
-                        no_inherit: false,
-                    };
                     let constraint = Constraint {
                         name: Some(check.name.clone()),
-                        kind,
+                        kind: ConstraintKind::InheritedCheck(check.expr.clone()),
                         timing: Timing::Immediate,
                         enforced: check.enforced,
                     };
@@ -307,7 +302,7 @@ fn descending(
     };
     let mut passed: Vec<Descending> = ops.into_iter().filter_map(start).collect();
     passed.sort_by_key(|action| action.effect);
-    Ok(passed)
+    passed
 }
 
 fn added_column<'a>(actions: &'a [AlterAction], part: &NamedPart) -> Option<&'a NewColumn> {
