@@ -76,8 +76,10 @@ impl TableDesc {
     /// no statement depends on.
     fn keeps_meaning(&self, next: &TableDesc) -> bool {
         let mut rest = next.clone();
-        let Notes { security, skips_keys, lineage, locality, conversions, .. } = self.notes.clone();
-        rest.notes = Notes { security, skips_keys, lineage, locality, conversions, ..rest.notes };
+        let Notes { security, skips_keys, skipped_keys, lineage, locality, conversions, .. } =
+            self.notes.clone();
+        rest.notes =
+            Notes { security, skips_keys, skipped_keys, lineage, locality, conversions, ..rest.notes };
         let allowed = TableDesc {
             storage: rest.storage,
             columns: rest.columns,

@@ -1,6 +1,6 @@
 //! What is said of objects beside what they are.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::mem::take;
 
 use prost::Message;
@@ -56,8 +56,11 @@ pub struct Notes {
     pub switched: BTreeMap<u32, Enabled>,
     /// Of a table: `DISABLE TRIGGER ALL`. Foreign keys, which are triggers in PostgreSQL, do not look at writes to it.
     pub skips_keys: bool,
+    /// The oids of those keys. If it is empty, as below cluster version 6, all keys of the table and its partitions are
+    /// meant.
+    pub skipped_keys: BTreeSet<u32>,
     /// A table's jobs of partitioned DML, for which writers must note changed keys.
-    pub walks: std::collections::BTreeSet<meridian_keys::JobId>,
+    pub walks: BTreeSet<meridian_keys::JobId>,
     /// A table's dropped columns, each with the oid of a type of the same length and alignment.
     pub dropped_columns: BTreeMap<ColumnId, u32>,
     /// A table's parents and type. Only ALTER TABLE changes them, because plans depend on them.
@@ -139,6 +142,11 @@ impl TableDesc {
 }
 
 impl Notes {
+    /// `true` if `DISABLE TRIGGER ALL` has named no keys, and so covers later keys and partitions too.
+    pub fn skips_all_keys(&self) -> bool {
+        self.skips_keys && self.skipped_keys.is_empty()
+    }
+
     /// Says something else of a part, or nothing any more.
     pub fn comment(&mut self, part: Part, text: Option<String>) {
         match text {
@@ -321,6 +329,8 @@ pub(crate) struct NotesRecord {
     walks: Vec<u64>,
     #[prost(bool, tag = "12")]
     skips_keys: bool,
+    #[prost(uint32, repeated, tag = "650")]
+    skipped_keys: Vec<u32>,
     #[prost(message, repeated, tag = "13")]
     switched: Vec<SwitchRecord>,
     #[prost(btree_map = "uint32, uint32", tag = "180")]
@@ -431,6 +441,7 @@ impl NotesRecord {
             conversions: notes.conversions,
             nested_storage: notes.nested_storage.map(|id| id.0),
             skips_keys: notes.skips_keys,
+            skipped_keys: notes.skipped_keys.iter().copied().collect(),
             dropped_columns: notes.dropped_columns.iter().map(|(id, ty)| (id.0, *ty)).collect(),
             walks: notes.walks.iter().map(|job| job.get()).collect(),
             lineage: LineageRecord::of(&notes.lineage),
@@ -470,6 +481,7 @@ impl NotesRecord {
             nested_storage: record.nested_storage.map(TableId),
             dropped_columns: record.dropped_columns.into_iter().map(|(id, ty)| (ColumnId(id), ty)).collect(),
             skips_keys,
+            skipped_keys: record.skipped_keys.into_iter().collect(),
             walks: record.walks.into_iter().map(meridian_keys::JobId::new).collect(),
             hints: hints.into_iter().map(HintRecord::hint).collect::<Result<_, CodecError>>()?,
             extension_owners: extensions

@@ -1,6 +1,7 @@
 //! Triggers of tables: which function is called when rows are written.
 
 use std::borrow::Cow;
+use std::collections::BTreeSet;
 
 use prost::Message;
 
@@ -149,7 +150,42 @@ impl CatalogSnapshot {
         all
     }
 
-    /// The same as `pg_trigger` lists them, each with the oid of the one above that it stands for, or 0.
+    /// The oid of a table's foreign key, and then those of the keys that it belongs to in the partitioned tables above.
+    fn key_lineage(&self, table: &TableDesc, key: u32) -> Vec<u32> {
+        let above = self.partitioned_parent(table).and_then(|parent| {
+            let (whole, _) = parent.keys_in_partition(table).into_iter().find(|(_, own)| own.oid == key)?;
+            Some(self.key_lineage(parent, whole.oid))
+        });
+        std::iter::once(key).chain(above.into_iter().flatten()).collect()
+    }
+
+    /// The foreign keys whose triggers `ENABLE` and `DISABLE TRIGGER ALL` of `named` reach in `table`, which is that
+    /// table or one of its partitions. A partition's own keys are not reached from above.
+    pub fn switched_keys(&self, named: &TableDesc, table: &TableDesc) -> BTreeSet<u32> {
+        let is_named = |oid: &u32| named.foreign_keys.iter().any(|key| key.oid == *oid);
+        let own = table.foreign_keys.iter().map(|key| key.oid);
+        let mut keys: BTreeSet<u32> =
+            own.filter(|oid| self.key_lineage(table, *oid).iter().any(is_named)).collect();
+        for (child, key) in self.keys_to_rows(named) {
+            keys.extend(self.key_lineage(child, key.oid).pop());
+        }
+        keys
+    }
+
+    /// `true` if `DISABLE TRIGGER ALL` lets the writes to `table` pass a foreign key of `child`.
+    pub fn skips_key(&self, table: &TableDesc, child: &TableDesc, key: u32) -> bool {
+        let skipped = &table.notes.skipped_keys;
+        self.skips_all_keys(table)
+            || (!skipped.is_empty() && self.key_lineage(child, key).iter().any(|oid| skipped.contains(oid)))
+    }
+
+    /// `true` if the table, or one above it, [skips all keys](crate::Notes::skips_all_keys).
+    pub fn skips_all_keys(&self, table: &TableDesc) -> bool {
+        table.notes.skips_all_keys()
+            || self.partitioned_parent(table).is_some_and(|parent| self.skips_all_keys(parent))
+    }
+
+    /// The triggers of a table as `pg_trigger` lists them, each with the oid of the one above that it stands for, or 0.
     pub fn listed_triggers(&self, table: &TableDesc) -> Vec<(TriggerDesc, u32)> {
         let oid_at = |table: &TableDesc, oid: u32| match table.notes.triggers.iter().any(|t| t.oid == oid) {
             true => oid,

@@ -119,11 +119,12 @@ impl DdlServices {
                 notes.revocations += 1;
                 catalog.annotated(*table, notes).into_iter().collect()
             }
-            Ddl::Triggers { table, triggers, switched, skips_keys } => {
+            Ddl::Triggers { table, triggers, switched, skips_keys, skipped_keys } => {
                 let mut notes = catalog.notes(*table).ok_or_else(outdated_plan)?.clone();
                 notes.triggers.clone_from(triggers);
                 notes.switched.clone_from(switched);
                 notes.skips_keys = *skips_keys;
+                notes.skipped_keys.clone_from(skipped_keys);
                 let known: BTreeSet<u32> = triggers.iter().map(|t| t.oid).collect();
                 notes.comments.retain(|part, _| match part {
                     Part::Trigger(oid) => known.contains(oid),

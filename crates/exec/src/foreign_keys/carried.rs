@@ -46,10 +46,10 @@ impl Watch {
                 .collect();
             Box::pin(link.flag_referred(stmt, keys)).await?;
         }
-        if !self.is_checked || stmt.session.is_replica() {
+        if stmt.session.is_replica() {
             return Ok(());
         }
-        for link in self.own.iter().filter(|link| concerns(link)) {
+        for link in self.own.iter().filter(|link| concerns(link) && self.checks(link)) {
             let mut keys = Vec::new();
             for RowChange { before, after, .. } in changes {
                 let Some(after) = after else { continue };
@@ -60,7 +60,7 @@ impl Watch {
             }
             check_keys(stmt, link, Cause::Referring, keys).await?;
         }
-        for link in self.pointing.iter().filter(|link| concerns(link)) {
+        for link in self.pointing.iter().filter(|link| concerns(link) && self.checks(link)) {
             let (mut removed, mut changed) = (Vec::new(), Vec::new());
             for RowChange { before, after, .. } in changes {
                 let key = before.as_ref().map(|before| pick(before, link.to()));

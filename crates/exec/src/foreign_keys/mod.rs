@@ -66,6 +66,8 @@ pub(crate) struct Watch {
     entries: Option<ReferencedEntries>,
     /// `false` if checks and actions are disabled. The links are then those that keep flags.
     is_checked: bool,
+    /// The oids of the keys that are disabled while others are not. Their links are there only if they keep flags.
+    skipped: Vec<u32>,
 }
 
 impl Watch {
@@ -77,10 +79,15 @@ impl Watch {
     }
 
     pub(crate) fn new(catalog: &CatalogSnapshot, table: &TableRef) -> Result<Watch> {
-        let above = if table.partition.is_some() { catalog.partition_ancestors(table) } else { Vec::new() };
-        let is_checked = !table.notes.skips_keys && above.iter().all(|above| !above.notes.skips_keys);
+        let is_checked = !catalog.skips_all_keys(table);
         if !is_checked && table.row_region.is_none() {
-            return Ok(Watch { own: Vec::new(), pointing: Vec::new(), entries: None, is_checked });
+            return Ok(Watch {
+                own: Vec::new(),
+                pointing: Vec::new(),
+                entries: None,
+                is_checked,
+                skipped: Vec::new(),
+            });
         }
         let link = |child: &TableRef, key| Link::new(catalog, child, key).map(Arc::new);
         let own = table.enforced_keys().map(|key| link(table, key));
@@ -89,18 +96,45 @@ impl Watch {
             catalog.keys_to_rows(table).into_iter().filter(|(child, _)| child.partitioning.is_none());
         let pointing =
             pointing.map(|(child, key)| Link::to_rows_of(catalog, child, key, table).map(Arc::new));
-        let watch = Watch {
+        let mut watch = Watch {
             own: own.collect::<Result<_>>()?,
             pointing: pointing.collect::<Result<_>>()?,
             entries: ReferencedEntries::of(catalog, table)?,
             is_checked: true,
+            skipped: Vec::new(),
         };
-        Ok(if is_checked { watch } else { watch.unchecked() })
+        if !is_checked {
+            return Ok(watch.unchecked());
+        }
+        if table.notes.skips_keys {
+            let links = watch.own.iter().chain(&watch.pointing);
+            let skipped = links.filter(|link| catalog.skips_key(table, link.child(), link.key().oid));
+            let skipped: Vec<u32> = skipped.map(|link| link.key().oid).collect();
+            let stays = |link: &Arc<Link>| link.keeps_flags() || !skipped.contains(&link.key().oid);
+            watch.own.retain(stays);
+            watch.pointing.retain(stays);
+            if watch.pointing.is_empty() {
+                watch.entries = None;
+            }
+            watch.skipped = skipped;
+        }
+        Ok(watch)
+    }
+
+    /// `false` for a link that only keeps flags.
+    fn checks(&self, link: &Link) -> bool {
+        self.is_checked && !self.skipped.contains(&link.key().oid)
     }
 
     fn unchecked(&self) -> Watch {
         let flagged = |links: &[Arc<Link>]| links.iter().filter(|link| link.keeps_flags()).cloned().collect();
-        Watch { own: flagged(&self.own), pointing: flagged(&self.pointing), entries: None, is_checked: false }
+        Watch {
+            own: flagged(&self.own),
+            pointing: flagged(&self.pointing),
+            entries: None,
+            is_checked: false,
+            skipped: Vec::new(),
+        }
     }
 
     /// The watch of a session whose role is `replica`; `None` if it has nothing to do.
@@ -207,7 +241,7 @@ impl Watch {
         cause: Cause,
         changes: Vec<KeyChange>,
     ) -> Result<()> {
-        if self.is_checked {
+        if self.checks(link) {
             return gone(stmt, link, cause, changes).await;
         }
         Box::pin(link.flag_referred(stmt, changes.into_iter().map(|change| change.key).collect())).await
@@ -240,7 +274,7 @@ impl Watch {
     async fn refer_by_region(&self, stmt: &Statement, link: &Arc<Link>, rows: Vec<&TableRow>) -> Result<()> {
         let mut children = Vec::with_capacity(rows.len());
         for row in rows {
-            let key = match self.is_checked {
+            let key = match self.checks(link) {
                 true => link.reference(stmt, row)?,
                 false => Some(pick(row, link.from())).filter(|key| !key.iter().any(Datum::is_null)),
             };
@@ -250,7 +284,7 @@ impl Watch {
             return Ok(());
         }
         let orphans = link.adopt(stmt, Side::Child, children).await?;
-        let checked = orphans.into_iter().filter(|_| self.is_checked);
+        let checked = orphans.into_iter().filter(|_| self.checks(link));
         push(stmt, link, Cause::Referring, checked.map(|key| KeyChange { key, next: None }).collect())
     }
 

@@ -94,6 +94,7 @@ pub(super) fn pg_trigger(ctx: Context<'_>, table: &VirtualTable) -> Rows {
         for c in constraints::of(ctx.scope.snapshot, t) {
             let Kind::Foreign { parent, key } = &c.kind else { continue };
             for trigger in of_key(ctx, t, &c) {
+                let is_disabled = ctx.scope.snapshot.skips_key(trigger.table, t, key.oid);
                 rows.push([
                     oid(trigger.oid),
                     oid(trigger.parent),
@@ -101,7 +102,7 @@ pub(super) fn pg_trigger(ctx: Context<'_>, table: &VirtualTable) -> Rows {
                     text(trigger.name()),
                     oid(trigger.function_oid()),
                     int(trigger.event as u32 | 1),
-                    letter(if trigger.table.notes.skips_keys { 'D' } else { 'O' }),
+                    letter(if is_disabled { 'D' } else { 'O' }),
                     flag(true),
                     oid(trigger.other.id.0),
                     oid(parent.key_for(key, &key.referenced).map_or(0, |index| index.oid)),

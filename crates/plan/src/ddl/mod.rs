@@ -170,6 +170,8 @@ pub enum Ddl {
         switched: BTreeMap<u32, meridian_catalog::Enabled>,
         /// See [`meridian_catalog::Notes::skips_keys`].
         skips_keys: bool,
+        /// See [`meridian_catalog::Notes::skipped_keys`].
+        skipped_keys: std::collections::BTreeSet<u32>,
     },
     /// `CREATE ROLE`, `ALTER ROLE`, `DROP ROLE`, and memberships.
     Roles(Vec<RoleChange>),

@@ -99,7 +99,8 @@ impl DdlBinder<'_> {
                 _ => self.alter_action(table, op, &mut d, &mut actions)?,
             }
         }
-        if table.notes.skips_keys && actions.iter().any(|a| matches!(a, AlterAction::AddForeignKey(_))) {
+        if table.notes.skips_all_keys() && actions.iter().any(|a| matches!(a, AlterAction::AddForeignKey(_)))
+        {
             let message = format!(
                 "writes to table \"{}\" skip the new foreign key too, until ENABLE TRIGGER ALL",
                 table.name

@@ -1,13 +1,15 @@
 //! Statements about triggers.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use meridian_catalog::{
-    Enabled, Memo, Notes, Object, ObjectId, Part, Privileges, Relation, Returns, TableRef, TriggerDesc,
-    TriggerEvent, TriggerTime, must_be_owner, permission_denied, quote_ident, trigger_arguments_min,
-    trigger_function_named,
+    Enabled, Memo, Notes, Object, ObjectId, Part, Privileges, Relation, Returns, TableId, TableRef,
+    TriggerDesc, TriggerEvent, TriggerTime, must_be_owner, permission_denied, quote_ident,
+    trigger_arguments_min, trigger_function_named,
 };
 use meridian_datum::{DataType, Result, SqlError, SqlState};
+use meridian_types::Gate;
 use sqlparser::ast;
 
 use super::DdlBinder;
@@ -136,8 +138,8 @@ impl DdlBinder<'_> {
                     return Err(SqlError::new(SqlState::INSUFFICIENT_PRIVILEGE, message)
                         .with_hint("TRIGGER USER means all others."));
                 }
-                if *with_keys {
-                    notes.skips_keys = has_keys && *enabled == Enabled::Never;
+                if *with_keys && !has_keys {
+                    (notes.skips_keys, notes.skipped_keys) = (false, BTreeSet::new());
                 }
                 let mut meant = self.ctx.snapshot.triggers(&table).into_owned();
                 meant.retain(|t| name.as_ref().is_none_or(|name| t.name == *name));
@@ -151,11 +153,24 @@ impl DdlBinder<'_> {
                     }
                 }
                 meant.retain(|t| t.is_of_rows);
-                let mut changes = self.switch_below(&table, &meant, *only);
-                if *with_keys && *enabled != Enabled::Never && who.is_superuser() {
-                    self.resume_keys(&table, *only, &mut changes);
+                let mut below = self.switch_below(&table, &meant, *only);
+                let disables = *enabled == Enabled::Never;
+                if *with_keys && who.is_superuser() {
+                    for (other, keys) in self.switch_keys(&table, *only, disables) {
+                        let own = if other.id == table.id {
+                            &mut notes
+                        } else {
+                            &mut below
+                                .entry(other.id)
+                                .or_insert_with(|| (other.clone(), other.notes.clone()))
+                                .1
+                        };
+                        (own.skips_keys, own.skipped_keys) = (keys.skips_keys, keys.skipped_keys);
+                    }
                 }
-                if !changes.is_empty() {
+                if !below.is_empty() {
+                    let mut changes: Vec<Ddl> =
+                        below.into_values().map(|(other, notes)| changed(&other, notes)).collect();
                     changes.push(changed(&table, notes));
                     return Ok(Ddl::Several(changes));
                 }
@@ -164,9 +179,14 @@ impl DdlBinder<'_> {
         Ok(changed(&table, notes))
     }
 
-    /// The changes to partitions when their ancestor's row triggers are enabled or disabled. With ONLY, the
+    /// The new notes of partitions when their ancestor's row triggers are enabled or disabled. With ONLY, the
     /// partitions keep their previous state.
-    fn switch_below(&self, table: &TableRef, before: &[TriggerDesc], is_only: bool) -> Vec<Ddl> {
+    fn switch_below(
+        &self,
+        table: &TableRef,
+        before: &[TriggerDesc],
+        is_only: bool,
+    ) -> BTreeMap<TableId, (TableRef, Notes)> {
         let snapshot = self.ctx.snapshot;
         let below = if is_only { snapshot.partitions(table.id) } else { snapshot.partition_tree(table.id) };
         let change = |partition: &TableRef| {
@@ -178,38 +198,48 @@ impl DdlBinder<'_> {
                     notes.switched.remove(&trigger.oid);
                 }
             }
-            (notes.switched != partition.notes.switched).then(|| changed(partition, notes))
+            (notes.switched != partition.notes.switched).then(|| (partition.id, (partition.clone(), notes)))
         };
         below.into_iter().filter_map(change).collect()
     }
 
-    /// Adds the changes to other tables that `ENABLE TRIGGER ALL` needs for foreign keys to be checked again. A table's
-    /// switch covers all of its partitions, so that of an ancestor moves down to those that stay disabled.
-    fn resume_keys(&self, table: &TableRef, is_only: bool, changes: &mut Vec<Ddl>) {
+    /// The tables whose notes on foreign keys `ENABLE` or `DISABLE TRIGGER ALL` changes, each with its new notes.
+    fn switch_keys(&self, table: &TableRef, is_only: bool, disables: bool) -> Vec<(TableRef, Notes)> {
         let snapshot = self.ctx.snapshot;
-        let mut set = |other: &TableRef, skips_keys: bool| {
-            for change in changes.iter_mut() {
-                if let Ddl::Triggers { table: id, skips_keys: own, .. } = change
-                    && *id == ObjectId::from(other.id)
-                {
-                    *own = skips_keys;
-                    return;
+        let (has_lists, above) = (snapshot.has(Gate::Sql6), snapshot.partition_ancestors(table));
+        let below = if is_only { Vec::new() } else { snapshot.partition_tree(table.id) };
+        let mut switched: BTreeMap<TableId, (TableRef, Notes)> = BTreeMap::new();
+        let mut set = |other: &TableRef, skips_keys: bool, skipped_keys: BTreeSet<u32>| {
+            let notes = Notes { skips_keys, skipped_keys, ..other.notes.clone() };
+            switched.insert(other.id, (other.clone(), notes));
+        };
+        if !disables {
+            // A switch without a list covers all partitions, so that of an ancestor moves down to those that stay disabled.
+            for whole in above.iter().filter(|whole| whole.notes.skips_all_keys()) {
+                for other in snapshot.partition_tree(whole.id) {
+                    set(other, true, BTreeSet::new());
                 }
             }
-            if other.id != table.id && other.notes.skips_keys != skips_keys {
-                changes.push(changed(other, Notes { skips_keys, ..other.notes.clone() }));
-            }
-        };
-        let ancestors = snapshot.partition_ancestors(table);
-        for above in ancestors.iter().filter(|above| above.notes.skips_keys) {
-            for other in snapshot.partition_tree(above.id) {
-                set(other, true);
+            if snapshot.skips_all_keys(table) {
+                for whole in &above {
+                    set(whole, false, BTreeSet::new());
+                }
             }
         }
-        let below = if is_only { Vec::new() } else { snapshot.partition_tree(table.id) };
-        for other in ancestors.into_iter().chain(below) {
-            set(other, false);
+        for other in std::iter::once(table).chain(below) {
+            let (reached, before) = (snapshot.switched_keys(table, other), &other.notes.skipped_keys);
+            if !disables {
+                let is_left = |oid: &u32| other.id != table.id && !reached.contains(oid);
+                let left: BTreeSet<u32> = before.iter().copied().filter(is_left).collect();
+                set(other, !left.is_empty(), left);
+            } else if has_lists && !other.notes.skips_all_keys() {
+                let all: BTreeSet<u32> = before.union(&reached).copied().collect();
+                set(other, !all.is_empty(), all);
+            } else if other.id == table.id && !reached.is_empty() {
+                set(other, true, BTreeSet::new());
+            }
         }
+        switched.into_values().filter(|(other, notes)| other.notes != *notes).collect()
     }
 
     /// The ancestor of a partition that has a row trigger of this name.
@@ -486,7 +516,7 @@ pub(super) fn taken(name: &str, table: &TableRef) -> SqlError {
 }
 
 /// Triggers fire in the order of their names.
-fn changed(table: &TableRef, Notes { mut triggers, switched, skips_keys, .. }: Notes) -> Ddl {
+fn changed(table: &TableRef, Notes { mut triggers, switched, skips_keys, skipped_keys, .. }: Notes) -> Ddl {
     triggers.sort_by(|a, b| a.name.cmp(&b.name));
-    Ddl::Triggers { table: table.id.into(), triggers, switched, skips_keys }
+    Ddl::Triggers { table: table.id.into(), triggers, switched, skips_keys, skipped_keys }
 }
