@@ -54,10 +54,14 @@ pub enum Hint {
     WholeLog = 400,
     /// A database's `transaction_ids = dense`, with the version of the catalog on which that was set.
     DenseIds = 401,
+    /// Of a partitioned index: the partitions whose part of it does not follow from the form. Each is `partition=index`,
+    /// by oids and in the form of the settings. The index is 0 until one is attached.
+    Parts = 650,
 }
 
 impl Hint {
-    const ALL: [Hint; 20] = [
+    const ALL: [Hint; 21] = [
+        Hint::Parts,
         Hint::WholeLog,
         Hint::DenseIds,
         Hint::Available,

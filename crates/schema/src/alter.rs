@@ -425,6 +425,10 @@ impl Alteration {
             }
             AlterAction::AddPrimaryKey { index } => {
                 self.table.set_index_parameters(IndexId::PRIMARY, &index.parameters);
+                self.table
+                    .notes
+                    .hints
+                    .remove(&(Part::Index(IndexId::PRIMARY), meridian_catalog::Hint::Parts));
                 for (slot, _) in &index.columns {
                     if self.column_mut(*slot)?.nullable {
                         self.column_mut(*slot)?.set_nullable(false);

@@ -7,9 +7,10 @@
 //!     events_rest DEFAULT
 //! ```
 //! A partition knows its parent. The other direction is worked out from the references of a snapshot, and so is which index
-//! of a partition belongs to which of its parent's ([`CatalogSnapshot::index_of_partition`]): the one that is made alike. So
-//! there is nothing that could disagree.
+//! of a partition belongs to which of its parent's ([`CatalogSnapshot::index_of_partition`]): the one that is made alike,
+//! unless the parent's index lists another.
 
+mod indexes;
 mod map;
 mod record;
 mod text;
@@ -17,6 +18,7 @@ mod text;
 use meridian_datum::DataType;
 use meridian_datum::collation::Collator;
 
+use self::indexes::belonging;
 use crate::collation::KeyCollation;
 use crate::descriptor::{IndexDesc, TableDesc, TableRef};
 use crate::foreign_key::ForeignKeyDesc;
@@ -26,6 +28,7 @@ use crate::references::Bond;
 use crate::snapshot::CatalogSnapshot;
 use crate::types::{kept_bytes, kept_value};
 
+pub(crate) use indexes::{listed_parts, parts_text};
 pub use map::{PartitionMap, is_empty_range};
 pub(crate) use record::{PartitionRecord, PartitioningRecord};
 pub use text::Reader;
@@ -270,7 +273,8 @@ impl CatalogSnapshot {
         std::iter::successors(first, |t| self.partitioned_parent(t)).collect()
     }
 
-    /// The index of a partition that belongs to one of its parent: made alike, and none that belongs to an earlier one.
+    /// The index of a partition that belongs to one of its parent: the listed one, or else one that is made alike and
+    /// belongs to no earlier one.
     pub fn index_of_partition<'t>(
         &self,
         parent: &TableDesc,
@@ -361,46 +365,4 @@ impl TableDesc {
         }
         pairs
     }
-}
-
-/// The named indexes of a partitioned table with those of a partition that belong to them.
-fn belonging<'t>(parent: &TableDesc, partition: &'t TableDesc) -> Vec<(IndexId, &'t IndexDesc)> {
-    let mut left: Vec<&IndexDesc> = partition.all_indexes().filter(|i| partition.is_named(i)).collect();
-    let mut found = Vec::new();
-    for index in parent.all_indexes().filter(|i| parent.is_named(i)) {
-        if let Some(at) = left.iter().position(|own| is_alike((parent, index), (partition, own))) {
-            found.push((index.id, left.remove(at)));
-        }
-    }
-    found
-}
-
-/// Whether two indexes are the same but for their tables and their names.
-fn is_alike((a, one): (&TableDesc, &IndexDesc), (b, other): (&TableDesc, &IndexDesc)) -> bool {
-    let key = |t: &TableDesc, i: &IndexDesc| -> Vec<_> {
-        i.columns
-            .iter()
-            .map(|c| {
-                (
-                    t.part_name(t.ordinal(c.column)),
-                    c.direction,
-                    c.class,
-                    c.nulls_apart,
-                    c.collation.map(|c| c.oid),
-                )
-            })
-            .collect()
-    };
-    let stored = |t: &TableDesc, i: &IndexDesc| -> Vec<_> {
-        i.storing.iter().map(|c| t.part_name(t.ordinal(*c))).collect()
-    };
-    one.unique == other.unique
-        && one.excluded == other.excluded
-        && one.nulls_equal == other.nulls_equal
-        && one.method == other.method
-        && one.constraint_oid.is_some() == other.constraint_oid.is_some()
-        && (one.id == IndexId::PRIMARY) == (other.id == IndexId::PRIMARY)
-        && one.predicate == other.predicate
-        && key(a, one) == key(b, other)
-        && stored(a, one) == stored(b, other)
 }

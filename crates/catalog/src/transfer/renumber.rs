@@ -17,6 +17,7 @@ use crate::descriptor::{
 };
 use crate::family::Family;
 use crate::foreign_key::ForeignKeyDesc;
+use crate::hint::Hint;
 use crate::ids::{DatabaseId, ObjectId, SchemaId, TableId};
 use crate::notes::{Notes, Part};
 use crate::object::{
@@ -24,7 +25,7 @@ use crate::object::{
     RoutineDesc, SequenceDesc, Sql, TypeDesc, TypeKind, ViewColumn, ViewDesc,
 };
 use crate::objects::is_derived;
-use crate::partition::{PartitionKey, PartitionOf, Partitioning};
+use crate::partition::{PartitionKey, PartitionOf, Partitioning, listed_parts, parts_text};
 use crate::policy::{PolicyDesc, RowSecurity};
 use crate::privilege::{AccessList, Grant};
 use crate::role::RoleId;
@@ -195,6 +196,12 @@ impl Renumber<'_> {
             hints: hints
                 .into_iter()
                 .map(|((part, hint), text)| {
+                    let text = match hint {
+                        Hint::Parts => parts_text(
+                            listed_parts(&text).map(|(table, index)| ((self.id)(table), (self.id)(index))),
+                        ),
+                        _ => text,
+                    };
                     ((self.part(part), hint), self.marked(self.marked(text, collation::MARK), ROUTINE_MARK))
                 })
                 .collect(),

@@ -57,6 +57,8 @@ impl Binder<'_> {
                 }
             }
         }
+        // An index that some partition lacks is not valid.
+        found.retain(|id| self.ctx.snapshot.is_index_whole(table, *id));
         if found.is_empty() && !self.only_defines {
             let message = "there is no unique or exclusion constraint matching the ON CONFLICT specification";
             return Err(SqlError::new(SqlState::INVALID_COLUMN_REFERENCE, message));

@@ -252,6 +252,7 @@ pub(crate) fn stops_writers(hint: Hint) -> bool {
         | Hint::Locale
         | Hint::WholeLog
         | Hint::DenseIds
+        | Hint::Parts
         | Hint::Template => false,
     }
 }

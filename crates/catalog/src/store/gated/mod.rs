@@ -24,7 +24,7 @@ const LATER_TYPES: [&str; 2] = ["tid", "cid"];
 type Refusal = fn(&[CatalogChange]) -> Result<(), CatalogError>;
 
 /// Each check applies until its gate opens.
-const REFUSALS: [(Gate, Refusal); 11] = [
+const REFUSALS: [(Gate, Refusal); 12] = [
     (Gate::Catalog4, refuse_numbered_definitions),
     (Gate::Sql4, refuse_newer_sql),
     (Gate::Families, refuse_shared_tables),
@@ -35,6 +35,7 @@ const REFUSALS: [(Gate, Refusal); 11] = [
     (Gate::Regions4, refuse_regional_layout),
     (Gate::Migrations4, refuse_schedules),
     (Gate::Sql6, refuse_connector_hints),
+    (Gate::Sql6, refuse_index_parts),
     (Gate::Catalog3, refuse_later_features),
 ];
 
@@ -118,6 +119,20 @@ fn refuse_connector_hints(changes: &[CatalogChange]) -> Result<(), CatalogError>
         _ => None,
     };
     changes.iter().find_map(feature).map_or(Ok(()), |feature| Err(CatalogError::Gated { feature }))
+}
+
+/// Refuses the listed parts of partitioned indexes, which nodes below version 6 can't read. Only a backup can have them.
+fn refuse_index_parts(changes: &[CatalogChange]) -> Result<(), CatalogError> {
+    let has_parts = |change: &CatalogChange| match change {
+        CatalogChange::CreateTable(table) | CatalogChange::ReplaceTable(table) => {
+            table.notes.hints.keys().any(|(_, hint)| *hint == Hint::Parts)
+        }
+        _ => false,
+    };
+    match changes.iter().any(has_parts) {
+        true => Err(CatalogError::Gated { feature: "an index ON ONLY a partitioned table" }),
+        false => Ok(()),
+    }
 }
 
 /// Refuses indexes with settings, whose entries nodes below version 5 would compute without them. Only a backup can have them.
@@ -237,6 +252,7 @@ fn in_notes(notes: &Notes) -> Option<&'static str> {
         Hint::WholeLog | Hint::DenseIds => Some("this property of a database"),
         Hint::Inherited | Hint::NoInherit => Some("inheritance"),
         Hint::Options => Some("a column option"),
+        Hint::Parts => Some("an index ON ONLY a partitioned table"),
         Hint::Statistics
         | Hint::Storage
         | Hint::Compression

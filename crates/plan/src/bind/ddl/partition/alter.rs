@@ -3,8 +3,11 @@
 //! The statement is bound once for each table, against that table's columns. Checks and foreign keys get the same names
 //! as in the parent. All changes take effect together.
 
-use meridian_catalog::{CatalogSnapshot, ForeignKeyDesc, Hint, IndexId, TableRef, Timing};
+use meridian_catalog::{
+    CatalogSnapshot, ForeignKeyDesc, Hint, IndexId, NamedPart, TableId, TableRef, Timing,
+};
 use meridian_datum::{PostgresVersion, Result, SqlError, SqlState};
+use meridian_types::Gate;
 use sqlparser::ast;
 
 use super::constraints::{has_primary_key, name_checks_apart};
@@ -74,12 +77,47 @@ impl DdlBinder<'_> {
             changes.insert(if has_sequence { 0 } else { changes.len() }, Ddl::AlterTable { table, actions });
         }
         self.name_indexes_apart(root, &mut changes);
+        if is_only {
+            self.leave_unattached(root, &mut changes);
+        }
         let actions = changes.iter_mut().filter_map(|change| match change {
             Ddl::AlterTable { actions, .. } => Some(actions),
             _ => None,
         });
         crate::bind::ddl::users::drop_users_once(actions.flatten());
         Ok(if changes.is_empty() { Ddl::Nothing } else { Ddl::Several(changes) })
+    }
+
+    /// Makes the new indexes of `root` wait for `ALTER INDEX ... ATTACH PARTITION`. Below cluster version 6 nothing can
+    /// store that, and equal indexes of the partitions belong to them at once.
+    fn leave_unattached(&self, root: TableId, changes: &mut Vec<Ddl>) {
+        let snapshot = self.ctx.snapshot;
+        let Some(parts) = snapshot.unattached_parts(root).filter(|_| snapshot.has(Gate::Sql6)) else {
+            return;
+        };
+        let unattached = |index: &NewIndex| {
+            AlterAction::SetHint(NamedPart::Index(index.name.clone()), Hint::Parts, Some(parts.clone()))
+        };
+        let mut more = Vec::new();
+        for change in changes.iter_mut() {
+            match change {
+                Ddl::CreateIndex { table, index, .. } if table.id == root => {
+                    more.push(Ddl::AlterTable { table: table.clone(), actions: vec![unattached(index)] });
+                }
+                Ddl::AlterTable { table, actions } if table.id == root => {
+                    let hints = actions.iter().filter_map(|action| match action {
+                        AlterAction::AddUnique { index } | AlterAction::AddPrimaryKey { index } => {
+                            Some(unattached(index))
+                        }
+                        _ => None,
+                    });
+                    let hints: Vec<AlterAction> = hints.collect();
+                    actions.extend(hints);
+                }
+                _ => {}
+            }
+        }
+        changes.extend(more);
     }
 
     /// Refuses `USING INDEX` with an index that has parts, or is one. As a constraint's, it would no longer match them.
@@ -385,7 +423,13 @@ impl DdlBinder<'_> {
             let unnamed = CreateIndex { name: None, ..c.clone() };
             let below: Vec<TableRef> =
                 self.ctx.snapshot.partition_tree(table.id).into_iter().cloned().collect();
+            // A spare index of a partitioned partition is adopted with the parts that it has.
+            let mut adopted: Vec<TableId> = Vec::new();
             for partition in below {
+                if partition.partition.as_ref().is_some_and(|of| adopted.contains(&of.parent)) {
+                    adopted.push(partition.id);
+                    continue;
+                }
                 let change = self.index_on(&unnamed, &partition)?;
                 if let Ddl::CreateIndex { index, .. } = &change
                     && index.unique
@@ -396,13 +440,18 @@ impl DdlBinder<'_> {
                     Ddl::CreateIndex { index, .. } => has_spare(self.ctx.snapshot, &table, &partition, index),
                     _ => true,
                 };
-                if !is_there {
+                if is_there {
+                    adopted.push(partition.id);
+                } else {
                     changes.push(change);
                 }
             }
         }
         changes.push(root);
         self.name_indexes_apart(table.id, &mut changes);
+        if c.table.only {
+            self.leave_unattached(table.id, &mut changes);
+        }
         Ok(Ddl::Several(changes))
     }
 

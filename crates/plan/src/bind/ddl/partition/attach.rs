@@ -63,7 +63,12 @@ impl DdlBinder<'_> {
                         .with_detail("There's no pending concurrent detach."));
                 }
                 let mut changes = self.none_refers_to(&table)?;
+                let mut next = TableDesc::clone(&parent);
+                next.forget_parts_of(table.id);
+                let hints = Some(next.notes.hints).filter(|hints| *hints != parent.notes.hints);
+                let forgotten = hints.map(|hints| Ddl::Hint { table: parent.id.into(), hints });
                 changes.push(Ddl::AlterTable { table, actions: vec![AlterAction::Detach { parent }] });
+                changes.extend(forgotten);
                 Ok(Ddl::Several(changes))
             }
         }
@@ -278,8 +283,7 @@ impl DdlBinder<'_> {
         Ok(actions)
     }
 
-    /// `ALTER INDEX ... ATTACH PARTITION`. An index belongs to its parent's that is made alike, so that there is nothing to
-    /// change.
+    /// `ALTER INDEX ... ATTACH PARTITION`. Only the parent's descriptor changes.
     pub(in crate::bind::ddl) fn attach_index(
         &mut self,
         index: &TableName,
@@ -291,31 +295,41 @@ impl DdlBinder<'_> {
         if !self.resolver.authority().is(&parent.owner) {
             return Err(meridian_catalog::must_be_owner("index", &name(&parent, id)));
         }
-        let refused = |detail: String| {
+        let refused = |state: SqlState, detail: String| {
             let message = format!(
                 "cannot attach index \"{}\" as a partition of index \"{}\"",
                 name(&table, own),
                 name(&parent, id)
             );
-            invalid(message).with_detail(detail)
+            Err(SqlError::new(state, message).with_detail(detail))
         };
+        let (snapshot, unready) = (self.ctx.snapshot, SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE);
         if table.partition.as_ref().is_none_or(|p| p.parent != parent.id) {
             let detail = format!(
                 "Index \"{}\" is not an index on any partition of table \"{}\".",
                 name(&table, own),
                 parent.name
             );
-            return Err(refused(detail));
+            return refused(unready, detail);
         }
-        let found = self.ctx.snapshot.index_of_partition(&parent, id, &table).map(|i| i.id);
-        match found {
-            Some(found) if found == own => Ok(Ddl::Nothing),
+        match snapshot.index_of_partition(&parent, id, &table) {
+            Some(found) if found.id == own => return Ok(Ddl::Nothing),
             Some(_) => {
                 let detail = format!("Another index is already attached for partition \"{}\".", table.name);
-                Err(refused(detail))
+                return refused(unready, detail);
             }
-            None => Err(refused("The index definitions do not match.".to_owned())),
+            None => {}
         }
+        if snapshot.index_of_parent(&table, own).is_some() {
+            let detail = format!("Index \"{}\" is already attached to another index.", name(&table, own));
+            return refused(unready, detail);
+        }
+        let mut next = TableDesc::clone(&parent);
+        if !next.attach_index(id, &table, own) {
+            let detail = "The index definitions do not match.".to_owned();
+            return refused(SqlState::INVALID_OBJECT_DEFINITION, detail);
+        }
+        Ok(Ddl::Hint { table: parent.id.into(), hints: next.notes.hints })
     }
 
     fn index_named(&self, name: &TableName) -> Result<(TableRef, IndexId)> {
