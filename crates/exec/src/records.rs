@@ -1,5 +1,7 @@
-//! Records of the system keyspace that are changed by transactions of their own, whatever becomes of the one that a client has open.
+//! Records of the system keyspace. They are read outside of the transaction that a client has open, and most are changed
+//! outside of it too.
 
+use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use bytes::Bytes;
@@ -25,6 +27,35 @@ pub(crate) async fn read(kv: &dyn Kv, key: Key) -> Result<Option<Bytes>> {
 /// All records of a span.
 pub(crate) async fn read_all(kv: &dyn Kv, span: Span) -> Result<Vec<(Key, Bytes)>> {
     let txn = reading(kv);
+    scan(&*txn, span).await
+}
+
+/// All records of a span, with the changes that `txn` has made. Unless it is large, `txn` reads nothing for that, so
+/// that other writers of the span cannot make its commit fail.
+pub(crate) async fn read_all_with(kv: &dyn Kv, txn: &dyn KvTxn, span: Span) -> Result<Vec<(Key, Bytes)>> {
+    let writes = txn.buffered(&span);
+    if writes.is_none() && is_written_in(txn, &span) {
+        return scan(txn, span).await;
+    }
+    let mut rows: BTreeMap<Key, Bytes> = read_all(kv, span).await?.into_iter().collect();
+    for KvWrite { key, value } in writes.unwrap_or_default() {
+        match value {
+            Some(value) => rows.insert(key, value),
+            None => rows.remove(&key),
+        };
+    }
+    Ok(rows.into_iter().collect())
+}
+
+/// `true` if `txn` has changed a record of the span. A large transaction may only seem to.
+pub(crate) fn is_written_in(txn: &dyn KvTxn, span: &Span) -> bool {
+    match txn.buffered(span) {
+        Some(writes) => !writes.is_empty(),
+        None => txn.is_large() && txn.may_have_written(span),
+    }
+}
+
+async fn scan(txn: &dyn KvTxn, span: Span) -> Result<Vec<(Key, Bytes)>> {
     let mut rest = Some(span);
     let mut found = Vec::new();
     while let Some(span) = rest {
@@ -65,9 +96,7 @@ pub(crate) async fn change<const N: usize, T>(
         let found: [Option<Bytes>; N] = found.try_into().expect("each key has an answer");
         let mut records = found.clone();
         let result = change(&mut records, is_again.load(Ordering::Relaxed))?;
-        let changed = keys.iter().zip(found.iter().zip(records)).filter(|(_, (old, new))| *old != new);
-        let writes: Vec<KvWrite> =
-            changed.map(|(key, (_, value))| KvWrite { key: key.clone(), value }).collect();
+        let writes = differences(keys, &found, records);
         if !writes.is_empty() {
             txn.write(writes).await.map_err(sql_error)?;
             let committed = txn.commit().await;
@@ -77,4 +106,30 @@ pub(crate) async fn change<const N: usize, T>(
         Ok(result)
     })
     .await
+}
+
+/// Like [`change`], as a part of `txn`, which keeps the records locked.
+pub(crate) async fn change_in<const N: usize, T>(
+    txn: &dyn KvTxn,
+    keys: [Key; N],
+    change: impl Fn(&mut [Option<Bytes>; N], bool) -> Result<T>,
+) -> Result<T> {
+    let found = txn.multi_get(keys.to_vec(), Locking::EXCLUSIVE).await.map_err(sql_error)?;
+    let found: [Option<Bytes>; N] = found.try_into().expect("each key has an answer");
+    let mut records = found.clone();
+    let result = change(&mut records, false)?;
+    let writes = differences(&keys, &found, records);
+    if !writes.is_empty() {
+        txn.write(writes).await.map_err(sql_error)?;
+    }
+    Ok(result)
+}
+
+fn differences<const N: usize>(
+    keys: &[Key; N],
+    found: &[Option<Bytes>; N],
+    records: [Option<Bytes>; N],
+) -> Vec<KvWrite> {
+    let changed = keys.iter().zip(found.iter().zip(records)).filter(|(_, (old, new))| *old != new);
+    changed.map(|(key, (_, value))| KvWrite { key: key.clone(), value }).collect()
 }

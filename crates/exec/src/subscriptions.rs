@@ -17,6 +17,10 @@ use crate::records;
 #[derive(Clone)]
 pub struct Subscriptions {
     kv: Arc<dyn Kv>,
+    /// A client's transaction, whose changes are seen.
+    txn: Option<Arc<dyn KvTxn>>,
+    /// All changes are a part of `txn`.
+    is_part: bool,
 }
 
 fn key(database: DatabaseId, name: &str) -> Key {
@@ -40,7 +44,48 @@ fn superseded(name: &str) -> SqlError {
 impl Subscriptions {
     /// Those in a store.
     pub fn new(kv: Arc<dyn Kv>) -> Self {
-        Subscriptions { kv }
+        Subscriptions { kv, txn: None, is_part: false }
+    }
+
+    /// The subscriptions as a client's transaction sees them. A change commits at once, unless that transaction has
+    /// changed the same record, and so holds its lock.
+    #[must_use]
+    pub fn beside(self, txn: Option<Arc<dyn KvTxn>>) -> Self {
+        Subscriptions { txn, ..self }
+    }
+
+    /// The same, with all changes as a part of the transaction.
+    #[must_use]
+    pub fn within(self, txn: Arc<dyn KvTxn>) -> Self {
+        Subscriptions { txn: Some(txn), is_part: true, ..self }
+    }
+
+    async fn read(&self, key: Key) -> Result<Option<Bytes>> {
+        match &self.txn {
+            Some(txn) if records::is_written_in(&**txn, &Span::point(&key)) => {
+                txn.get(key, Locking::PLAIN).await.map_err(sql_error)
+            }
+            _ => records::read(&*self.kv, key).await,
+        }
+    }
+
+    /// The client's transaction, if a change of these records belongs to it.
+    fn txn_for(&self, keys: &[Key]) -> Option<Arc<dyn KvTxn>> {
+        let txn = self.txn.as_ref()?;
+        let is_written = |key: &Key| records::is_written_in(&**txn, &Span::point(key));
+        (self.is_part || keys.iter().any(is_written)).then(|| txn.clone())
+    }
+
+    async fn change<const N: usize, T>(
+        &self,
+        keys: [Key; N],
+        change: impl Fn(&mut [Option<Bytes>; N], bool) -> Result<T>,
+    ) -> Result<T> {
+        let txn = self.txn_for(&keys);
+        match txn {
+            Some(txn) => records::change_in(&*txn, keys, change).await,
+            None => records::change(&*self.kv, keys, change).await,
+        }
     }
 
     fn now(&self) -> Result<TtInterval> {
@@ -58,7 +103,7 @@ impl Subscriptions {
     #[boxed]
     pub async fn create(&self, new: &Subscription, followed: &Followed) -> Result<()> {
         let keys = [key(new.database, &new.name), followed_key(new.oid)];
-        records::change(&*self.kv, keys, |[subscription, places], is_again| {
+        self.change(keys, |[subscription, places], is_again| {
             let row = new.encode();
             if subscription.as_ref().is_some_and(|found| !is_again || *found != row) {
                 let message = format!("subscription \"{}\" already exists", new.name);
@@ -76,7 +121,7 @@ impl Subscriptions {
     /// The store's.
     #[boxed]
     pub async fn find(&self, database: DatabaseId, name: &str) -> Result<Option<Subscription>> {
-        let row = records::read(&*self.kv, key(database, name)).await?;
+        let row = self.read(key(database, name)).await?;
         row.map(|row| self.decode(database, name, &row)).transpose()
     }
 
@@ -86,7 +131,10 @@ impl Subscriptions {
     /// The store's.
     #[boxed]
     pub async fn list(&self) -> Result<Vec<Subscription>> {
-        let rows = records::read_all(&*self.kv, SystemKey::subscriptions()).await?;
+        let rows = match &self.txn {
+            Some(txn) => records::read_all_with(&*self.kv, &**txn, SystemKey::subscriptions()).await?,
+            None => records::read_all(&*self.kv, SystemKey::subscriptions()).await?,
+        };
         let subscription = |(key, row): (Key, Bytes)| match SystemKey::decode(key.as_bytes()) {
             Ok(SystemKey::Subscription { database, name }) => {
                 let database = DatabaseId(u32::try_from(database.get()).unwrap_or_default());
@@ -97,24 +145,14 @@ impl Subscriptions {
         rows.into_iter().filter_map(subscription).collect()
     }
 
-    /// All of them, with the changes of [`Subscriptions::alter_in`]. The others are read outside of `txn`, whose commit
-    /// would otherwise conflict with each renewal of a follower's lease.
+    /// Waits for the open transaction that has changed the subscription of this name. [`Subscriptions::within`] a
+    /// transaction, the name then stays locked.
     ///
     /// # Errors
     /// The store's.
-    pub async fn list_for(&self, txn: Option<&dyn KvTxn>) -> Result<Vec<Subscription>> {
-        let mut all = self.list().await?;
-        let Some(txn) = txn else { return Ok(all) };
-        for one in &mut all {
-            if !Subscriptions::is_altered_in(txn, one) {
-                continue;
-            }
-            let row = txn.get(key(one.database, &one.name), Locking::PLAIN).await.map_err(sql_error)?;
-            if let Some(row) = row {
-                *one = self.decode(one.database, &one.name, &row)?;
-            }
-        }
-        Ok(all)
+    #[boxed]
+    pub async fn lock(&self, database: DatabaseId, name: &str) -> Result<()> {
+        self.change([key(database, name)], |_, _| Ok(())).await
     }
 
     /// Changes one as a part of a client's transaction, which keeps its record locked.
@@ -144,13 +182,18 @@ impl Subscriptions {
         txn.may_have_written(&Span::point(&key(of.database, &of.name)))
     }
 
+    /// `true` if `txn` has made, changed or dropped one.
+    pub fn are_changed_in(txn: &dyn KvTxn) -> bool {
+        records::is_written_in(txn, &SystemKey::subscriptions())
+    }
+
     /// How far one is.
     ///
     /// # Errors
     /// The store's.
     #[boxed]
     pub async fn followed(&self, oid: u32) -> Result<Followed> {
-        let row = records::read(&*self.kv, followed_key(oid)).await?;
+        let row = self.read(followed_key(oid)).await?;
         row.map_or_else(|| Ok(Followed::default()), |row| Followed::decode(&row))
     }
 
@@ -164,7 +207,7 @@ impl Subscriptions {
         name: &str,
         change: impl Fn(&mut Subscription) -> Result<T>,
     ) -> Result<T> {
-        records::change(&*self.kv, [key(database, name)], |[row], _| {
+        self.change([key(database, name)], |[row], _| {
             let found = row.as_ref().ok_or_else(|| undefined(name))?;
             let mut subscription = self.decode(database, name, found)?;
             let result = change(&mut subscription)?;
@@ -180,7 +223,7 @@ impl Subscriptions {
     /// # Errors
     /// The store's.
     pub async fn set_tables(&self, of: &Subscription, change: impl Fn(&mut Followed)) -> Result<()> {
-        records::change(&*self.kv, [followed_key(of.oid)], |[row], _| {
+        self.change([followed_key(of.oid)], |[row], _| {
             let mut followed =
                 row.as_ref().map_or_else(|| Ok(Followed::default()), |row| Followed::decode(row))?;
             change(&mut followed);
@@ -198,7 +241,7 @@ impl Subscriptions {
     /// 42704 where there is none, 42710 where the name is taken.
     #[boxed]
     pub async fn rename(&self, database: DatabaseId, name: &str, to: &str) -> Result<()> {
-        records::change(&*self.kv, [key(database, name), key(database, to)], |[old, new], is_again| {
+        self.change([key(database, name), key(database, to)], |[old, new], is_again| {
             match (old.take(), &new) {
                 (None, Some(_)) if is_again => Ok(()),
                 (None, _) => Err(undefined(name)),
@@ -224,7 +267,7 @@ impl Subscriptions {
     #[boxed]
     pub async fn drop(&self, of: &Subscription) -> Result<()> {
         let keys = [key(of.database, &of.name), followed_key(of.oid)];
-        records::change(&*self.kv, keys, |[subscription, places], is_again| {
+        self.change(keys, |[subscription, places], is_again| {
             if subscription.is_none() && !is_again {
                 return Err(undefined(&of.name));
             }
@@ -242,7 +285,7 @@ impl Subscriptions {
     pub async fn claim(&self, of: &Subscription, node: NodeId, token: u64) -> Result<Option<Followed>> {
         let now = self.now()?;
         let keys = [key(of.database, &of.name), followed_key(of.oid)];
-        records::change(&*self.kv, keys, |[row, places], _| {
+        self.change(keys, |[row, places], _| {
             let found = row.as_ref().ok_or_else(|| undefined(&of.name))?;
             let mut subscription = self.decode(of.database, &of.name, found)?;
             let is_free = subscription.follower(now).is_none_or(|follower| follower.token == token);
@@ -303,7 +346,7 @@ impl Subscriptions {
         token: u64,
         change: impl Fn(&mut Subscription) -> Result<()>,
     ) -> Result<()> {
-        records::change(&*self.kv, [key(of.database, &of.name)], |[row], _| {
+        self.change([key(of.database, &of.name)], |[row], _| {
             let found = row.as_ref().ok_or_else(|| superseded(&of.name))?;
             let mut subscription = self.decode(of.database, &of.name, found)?;
             if subscription.oid != of.oid || subscription.follower.is_none_or(|f| f.token != token) {
@@ -322,7 +365,7 @@ impl Subscriptions {
     /// 55006 where another node follows.
     #[boxed]
     pub async fn pass(&self, of: &Subscription, followed: &Followed) -> Result<()> {
-        records::change(&*self.kv, [followed_key(of.oid)], |[row], _| {
+        self.change([followed_key(of.oid)], |[row], _| {
             let known = row.as_ref().map(|row| Followed::decode(row)).transpose()?;
             if known.is_none_or(|known| known.token != followed.token) {
                 return Err(superseded(&of.name));

@@ -55,7 +55,11 @@ pub(crate) async fn run_subscriptions(sessions: SessionFactory, shutdown: impl F
             }
             let token: u64 = rand::random::<u64>() | 1;
             let node = sessions.services().cluster.local_node();
-            if let Ok(Some(followed)) = store.claim(&subscription, node, token).await {
+            // An open block may have locked the record, and must not keep the other subscriptions waiting.
+            let claim =
+                tokio::time::timeout(Duration::from(FOLLOW_LEASE), store.claim(&subscription, node, token));
+            let claimed = claim.await;
+            if let Ok(Ok(Some(followed))) = claimed {
                 tasks.spawn(keep_following(sessions.clone(), store.clone(), subscription, followed));
             }
         }

@@ -18,8 +18,12 @@ fn number(oid: u32) -> Datum {
     Datum::Int(i64::from(oid))
 }
 
+fn store_of(stmt: &Statement) -> Subscriptions {
+    Subscriptions::new(stmt.kv.clone()).beside(Some(stmt.txn.clone()))
+}
+
 async fn all(stmt: &Statement) -> Result<Vec<Subscription>> {
-    stmt.cancel.guard(Subscriptions::new(stmt.kv.clone()).list()).await?
+    stmt.cancel.guard(store_of(stmt).list()).await?
 }
 
 /// `pg_replication_origin_advance`. As in PostgreSQL, the origin of a subscription is named by its oid.
@@ -39,7 +43,7 @@ pub(super) async fn advance_origin(stmt: &Statement, origin: &str, place: u64) -
             SqlError::new(SqlState::OBJECT_IN_USE, message).with_hint("Disable the subscription first.")
         );
     }
-    let store = Subscriptions::new(stmt.kv.clone());
+    let store = store_of(stmt);
     stmt.cancel.guard(store.set_tables(&subscription, |followed| followed.advance(place))).await??;
     Ok(Datum::from(""))
 }
@@ -83,7 +87,7 @@ pub(super) async fn rows(stmt: &Statement) -> Result<Rows> {
 /// Those of this database, with how far they are.
 async fn followed(stmt: &Statement) -> Result<Vec<(Subscription, Followed)>> {
     let database = stmt.catalog.database(stmt.session.database()).map(|d| d.id).unwrap_or_default();
-    let subscriptions = Subscriptions::new(stmt.kv.clone());
+    let subscriptions = store_of(stmt);
     let mut found = Vec::new();
     for subscription in all(stmt).await?.into_iter().filter(|s| s.database == database) {
         let mut followed = stmt.cancel.guard(subscriptions.followed(subscription.oid)).await??;

@@ -92,7 +92,7 @@ impl Session {
                 return Box::pin(self.execute_prepared(named, args, call, sink)).await;
             }
             SessionStatement::Subscription(statement) => {
-                Box::pin(self.client.run_subscription(&self.snapshot(), &self.txn, statement, sink)).await?;
+                Box::pin(self.run_subscription(statement, sink)).await?;
                 statement.tag()
             }
             SessionStatement::LargeObjects { oids, change, tag } => {

@@ -97,7 +97,7 @@ impl Kind {
 }
 
 impl Txn {
-    /// Like [`Kind::of`], but a schema change or a BEGIN inside the open transaction is a step.
+    /// Like [`Kind::of`], but a schema change, a BEGIN or a change of a subscription inside the open transaction is a step.
     pub(crate) fn kind_of(
         &self,
         portals: &Portals,
@@ -110,6 +110,7 @@ impl Txn {
             StatementPlan::Session(command) => match &**command {
                 // BEGIN in a block changes its modes.
                 SessionStatement::Begin(_) if self.is_explicit() => Kind::Step,
+                SessionStatement::Subscription(_) if self.is_block() => Kind::Step,
                 // In the client's own block, a batch is a savepoint.
                 SessionStatement::Batch(_) if self.is_explicit() && !self.is_batch => Kind::Step,
                 SessionStatement::Fetch { name, .. } | SessionStatement::Close(Some(name))

@@ -16,7 +16,7 @@ use crate::session::Session;
 use crate::txn::Txn;
 
 impl Txn {
-    /// The store's transaction, if REASSIGN OWNED could have written in it.
+    /// The store's transaction, if a change of a subscription could have been written in it.
     pub(super) fn writing_kv(&self) -> Option<Arc<dyn KvTxn>> {
         self.attempt.kv.clone().filter(|_| !self.attempt.kv_read_only && !self.attempt.kv_is_spent)
     }
@@ -61,8 +61,8 @@ impl Session {
     /// The subscriptions of all databases, as the transaction sees them. Earlier releases have left those of dropped
     /// databases behind.
     async fn subscriptions(&mut self, catalog: &CatalogSnapshot) -> Result<Vec<Subscription>> {
-        let (store, txn) = (Subscriptions::new(self.client.shared.kv.clone()), self.txn.writing_kv());
-        let mut all = self.client.cancel.guard(store.list_for(txn.as_deref())).await??;
+        let store = Subscriptions::new(self.client.shared.kv.clone()).beside(self.txn.writing_kv());
+        let mut all = self.client.cancel.guard(store.list()).await??;
         all.retain(|one| catalog.database_by_id(one.database).is_some());
         Ok(all)
     }
@@ -115,7 +115,7 @@ impl Session {
                 "renaming the owner of a subscription before the cluster's upgrade is complete",
             ));
         }
-        let store = Subscriptions::new(self.client.shared.kv.clone());
+        let store = Subscriptions::new(self.client.shared.kv.clone()).beside(self.txn.writing_kv());
         let pin = |stored: &mut Subscription| {
             if is_named(stored) {
                 stored.role = Some(role.id);

@@ -14,12 +14,14 @@ use meridian_plan::subscription::{
 use meridian_publisher::Connection;
 use meridian_services::modes::read_only_violation;
 use meridian_services::settings::parse_bool;
+use meridian_services::unattended::write_placeholder;
 use meridian_types::Gate;
 
 use super::rights::{check_may_create, check_may_subscribe, check_new_owner, check_waiver, target_of};
 use super::{publisher_error, quoted_list};
 use crate::api::{ResultSink, Severity};
 use crate::client::Client;
+use crate::session::Session;
 use crate::txn::Txn;
 
 /// What `WITH` and `SET` say; `None` for what they leave out.
@@ -201,6 +203,10 @@ fn check_unique(names: &[String]) -> Result<()> {
     }
 }
 
+fn owns(who: &Authority, catalog: &CatalogSnapshot, subscription: &Subscription) -> bool {
+    who.is_superuser() || subscription.owner_in(catalog).is_ok_and(|owner| who.is(owner))
+}
+
 fn state(message: impl Into<String>) -> SqlError {
     SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message.into())
 }
@@ -230,6 +236,27 @@ async fn published(publisher: &mut Connection, publications: &[String]) -> Resul
         Some((texts.next()?, texts.next()?))
     };
     Ok(rows.into_iter().filter_map(name).collect())
+}
+
+impl Session {
+    /// Carries out a statement about a subscription. In a block it is a part of the transaction. Alone it may change the
+    /// publisher's slots, which no retry could undo, and so commits by itself.
+    pub(crate) async fn run_subscription(
+        &mut self,
+        statement: &SubscriptionStatement,
+        sink: &mut dyn ResultSink,
+    ) -> Result<()> {
+        if self.txn.modes.read_only {
+            return Err(read_only_violation(statement.tag()));
+        }
+        let store = Subscriptions::new(self.client.shared.kv.clone());
+        let store = match self.txn.is_block() {
+            true => store.within(self.statement(&Arc::new(write_placeholder()), Vec::new())?.txn.clone()),
+            false => store.beside(self.txn.writing_kv()),
+        };
+        let catalog = self.snapshot();
+        self.client.change_subscription(&catalog, (&self.txn, &store), statement, sink).await
+    }
 }
 
 impl Client {
@@ -282,42 +309,29 @@ impl Client {
         Ok(tables)
     }
 
-    /// Carries out a statement about a subscription.
-    pub(crate) async fn run_subscription(
-        &mut self,
-        catalog: &Arc<CatalogSnapshot>,
-        txn: &Txn,
-        statement: &SubscriptionStatement,
-        sink: &mut dyn ResultSink,
-    ) -> Result<()> {
-        if txn.modes.read_only {
-            return Err(read_only_violation(statement.tag()));
-        }
-        self.change_subscription(catalog, txn, statement, sink).await?;
-        if txn.is_explicit() {
-            let message = format!("{} has taken effect, and ROLLBACK will not undo it", statement.tag());
-            self.notice(sink, Severity::Warning, &SqlError::new(SqlState::WARNING, message));
-        }
-        Ok(())
-    }
-
     async fn change_subscription(
         &mut self,
         catalog: &Arc<CatalogSnapshot>,
-        txn: &Txn,
+        (txn, store): (&Txn, &Subscriptions),
         statement: &SubscriptionStatement,
         sink: &mut dyn ResultSink,
     ) -> Result<()> {
         let name = statement.name.as_str();
-        let store = Subscriptions::new(self.shared.kv.clone());
         let database = catalog.database(&self.database).map(|d| d.id).unwrap_or_default();
         if let SubscriptionAction::Create { connection, publications, options } = &statement.action {
             let options = Options::read(options, FOR_NEW)?;
             return self
-                .subscribe(catalog, txn, (database, name), (connection, publications), options, sink)
+                .subscribe(catalog, (txn, store), (database, name), (connection, publications), options, sink)
                 .await;
         }
-        let Some(known) = store.find(database, name).await? else {
+        let who = self.subscriber(catalog);
+        let mut found = store.find(database, name).await?;
+        // Only its owner may keep others waiting. It may have changed during the wait.
+        if found.as_ref().is_some_and(|one| owns(&who, catalog, one)) {
+            self.cancel.guard(store.lock(database, name)).await??;
+            found = store.find(database, name).await?;
+        }
+        let Some(known) = found else {
             let message = format!("subscription \"{name}\" does not exist");
             if matches!(statement.action, SubscriptionAction::Drop { if_exists: true }) {
                 let message = format!("{message}, skipping");
@@ -326,14 +340,13 @@ impl Client {
             }
             return Err(SqlError::new(SqlState::UNDEFINED_OBJECT, message));
         };
-        let who = self.subscriber(catalog);
         let version = self.settings.effective().postgres_version;
-        if !who.is_superuser() && !known.owner_in(catalog).is_ok_and(|owner| who.is(owner)) {
+        if !owns(&who, catalog, &known) {
             let message = format!("must be owner of subscription {name}");
             return Err(SqlError::new(SqlState::INSUFFICIENT_PRIVILEGE, message));
         }
-        // The statement has a transaction of its own, which would wait for the client's lock for ever.
-        if txn.writing_kv().is_some_and(|kv| Subscriptions::is_altered_in(&*kv, &known)) {
+        // Outside of a block no retry repeats the statement, so it must not join the transaction of a pipeline.
+        if !txn.is_block() && txn.writing_kv().is_some_and(|kv| Subscriptions::is_altered_in(&*kv, &known)) {
             return Err(SqlError::unsupported(
                 "changing a subscription after REASSIGN OWNED in one transaction",
             ));
@@ -370,7 +383,7 @@ impl Client {
                 let publications = changed(&known, *change, names)?;
                 if refreshes {
                     let known = Subscription { publications: publications.clone(), ..known };
-                    self.refresh_tables(catalog, &store, &known, options.copies != Some(false)).await?;
+                    self.refresh_tables(catalog, store, &known, options.copies != Some(false)).await?;
                 }
                 store
                     .alter(database, name, |s| {
@@ -386,7 +399,7 @@ impl Client {
                     return Err(state(message));
                 }
                 txn.refuse_in_block("ALTER SUBSCRIPTION ... REFRESH")?;
-                self.refresh_tables(catalog, &store, &known, options.copies != Some(false)).await?;
+                self.refresh_tables(catalog, store, &known, options.copies != Some(false)).await?;
                 store.alter(database, name, |_| Ok(())).await
             }
             SubscriptionAction::Enable(is_enabled) => {
@@ -435,14 +448,14 @@ impl Client {
                 };
                 store.alter(database, name, change).await
             }
-            SubscriptionAction::Drop { .. } => self.unsubscribe(catalog, txn, &store, &known, sink).await,
+            SubscriptionAction::Drop { .. } => self.unsubscribe(catalog, txn, store, &known, sink).await,
         }
     }
 
     async fn subscribe(
         &mut self,
         catalog: &Arc<CatalogSnapshot>,
-        txn: &Txn,
+        (txn, store): (&Txn, &Subscriptions),
         (database, name): (DatabaseId, &str),
         (connection, publications): (&str, &[String]),
         mut options: Options,
@@ -467,7 +480,7 @@ impl Client {
             ..SubscriptionOptions::default()
         });
         self.check_options_are_open(catalog, newer)?;
-        let store = &Subscriptions::new(self.shared.kv.clone());
+        self.cancel.guard(store.lock(database, name)).await??;
         if store.find(database, name).await?.is_some() {
             let message = format!("subscription \"{name}\" already exists");
             return Err(SqlError::new(SqlState::DUPLICATE_OBJECT, message));

@@ -6,7 +6,7 @@ use async_trait::boxed;
 use meridian_catalog::{CatalogSnapshot, DatabaseId, TableId};
 use meridian_datum::{Result, SqlError, SqlState};
 use meridian_exec::two_phase::Named;
-use meridian_exec::{Deferred, outdated_plan, sql_error, two_phase};
+use meridian_exec::{Deferred, Subscriptions, outdated_plan, sql_error, two_phase};
 use meridian_kv_api::{KvTxn, ReadWriteOptions};
 use meridian_types::Gate;
 
@@ -63,6 +63,10 @@ impl Session {
         let obstacles = [
             (used.iter().any(|id| id.is_temporary()), "operated on temporary objects"),
             (t.has_draft(), "changed the schema"),
+            (
+                t.attempt.kv.as_ref().is_some_and(|kv| Subscriptions::are_changed_in(&**kv)),
+                "changed a subscription",
+            ),
             (t.attempt.deferred.has_pending(), "written a pending commit timestamp"),
             (t.attempt.deferred.notifications().is_some(), "executed LISTEN, UNLISTEN, or NOTIFY"),
             (self.portals.any(|p| p.is_holdable() && !p.is_held_over()), "created a cursor WITH HOLD"),
