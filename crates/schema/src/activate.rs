@@ -129,7 +129,8 @@ impl DdlServices {
         let changes = crate::roles::with_default_privileges(changes, base.snapshot());
         let changes = self.recorded(self.with_statement_job(changes)?).await?;
         Box::pin(self.warn_of_old_rights(&changes, base.snapshot())).await?;
-        let at = Box::pin(self.commit_changes(&changes, holds, &base)).await?;
+        let services = Box::pin(self.passing(&changes, base.snapshot())).await?;
+        let at = Box::pin(services.commit_changes(&changes, holds, &base)).await?;
         self.forget_statement_job();
         Ok(at)
     }
@@ -164,7 +165,7 @@ impl DdlServices {
         let mut draft = Draft::lone(before.clone(), changes.to_vec(), self.planned_on);
         draft.concerns_plans = changes.iter().any(|c| concerns_plans(c, before));
         draft.take(holds);
-        draft.passed = Box::pin(self.passed_tables(changes, before)).await?;
+        draft.passed.clone_from(&self.scaffolding.passage.passed);
         let (intent, own) = holds::intent_of(&draft, changes, before);
         if let Some(at) = self.activate_at.filter(|_| !draft.concerns_plans) {
             self.cancel.guard(self.wait_until(at)).await??;

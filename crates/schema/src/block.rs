@@ -197,7 +197,8 @@ impl DdlServices {
                         crate::regions::check_vacated(statement, *database, region).await?;
                     }
                     let changes = self.simple_changes(ddl, &statement.catalog).await?;
-                    self.apply(statement, committed, changes, &mut outcome).await?;
+                    let services = Box::pin(self.passing(&changes, &statement.catalog)).await?;
+                    services.apply(statement, committed, changes, &mut outcome).await?;
                 }
             }
             Ok(outcome)
@@ -283,20 +284,24 @@ impl DdlServices {
             self.note_claimed(scaffold::replaced_tables(&changes));
             Box::pin(self.await_regions(&changes, committed)).await?;
             Box::pin(self.warn_of_old_rights(&changes, committed)).await?;
+            let passed = &self.scaffolding.passage.passed;
+            let locks = claims.without(passed);
             let newest = if self.defers_claims() {
                 // The first poll sends the requests. The commit asks again, and then checks the claims.
                 statement.txn.leave_locks(false);
-                let _sent = claims.lock_at_once(&*statement.txn, LockWait::Wait).now_or_never();
+                let _sent = locks.lock_at_once(&*statement.txn, LockWait::Wait).now_or_never();
                 self.catalog.latest()
             } else {
-                self.lock_claims(&*statement.txn, &claims).await?;
+                self.lock_claims(&*statement.txn, &locks).await?;
                 self.check_claims(&claims, committed).await?
             };
             let mut draft = block.lock();
-            scaffold::wait_for_others(scaffold::replaced_tables(&changes), &newest, draft.scaffold_job())?;
+            let claimed = scaffold::replaced_tables(&changes).filter(|id| !passed.contains(id));
+            scaffold::wait_for_others(claimed, &newest, draft.scaffold_job())?;
             draft.concerns_plans |= changes.iter().any(|c| activate::concerns_plans(c, committed));
             let touched = crate::regions::Touched::of(&changes);
             draft.apply(changes, &claims).map_err(catalog_error)?;
+            draft.passed.extend_from_slice(passed);
             touched.reserve(&self.catalog, &mut draft);
         }
         let mut catalog = block.lock().catalog().clone();

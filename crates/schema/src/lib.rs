@@ -91,7 +91,7 @@ pub use jobs::{Directive, Running, WALK_PATIENCE, Walks, is_outage};
 pub use meridian_backup::{PinLimits, Pins};
 pub use near::outgrown_indexes;
 pub use pace::Pace;
-pub use scaffold::{Scaffolding, Scaffolds};
+pub use scaffold::{Passage, Scaffolding, Scaffolds};
 pub use shifted::clamp_record;
 pub use table_locks::{Drained, TableLocks};
 pub use upkeep::RegionalUpkeep;

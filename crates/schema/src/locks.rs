@@ -38,9 +38,17 @@ impl DdlServices {
             let _ = claimants.send(id);
         }
         txn.leave_locks(false);
-        let locked = match self.defers_claims() {
-            true => self.cancel.guard(claims.lock_at_once(txn, LockWait::Wait)).await?,
-            false => self.cancel.guard(claims.lock(txn)).await?,
+        let locking = async {
+            match self.defers_claims() {
+                true => self.cancel.guard(claims.lock_at_once(txn, LockWait::Wait)).await,
+                false => self.cancel.guard(claims.lock(txn)).await,
+            }
+        };
+        let may_pass = !self.scaffolding.passage.pending.is_empty();
+        let locked = tokio::select! {
+            biased;
+            locked = locking => locked?,
+            conflict = Box::pin(self.watch_pending_tables()), if may_pass => return conflict,
         };
         locked.map_err(catalog_error)?;
         self.check_client_since(begun)
@@ -57,11 +65,11 @@ impl DdlServices {
         let Some(draft) = self.block.as_ref().filter(|_| self.kv.geography().spans_regions()) else {
             return Ok(());
         };
-        let (claims, job) = {
+        let (claims, locks, job) = {
             let draft = draft.lock();
-            (draft.claims().clone(), draft.scaffold_job())
+            (draft.claims().clone(), draft.locks(), draft.scaffold_job())
         };
-        self.lock_claims(txn, &claims).await?;
+        self.lock_claims(txn, &locks).await?;
         crate::scaffold::wait_for_others([table], &*self.check_claims(&claims, committed).await?, job)
     }
 

@@ -212,6 +212,48 @@ async fn a_change_of_a_partitioned_table_holds_it_and_leaves_nothing_if_it_is_ca
     assert_eq!(built.map(|job| job.work).collect::<Vec<_>>(), [JobWork::Scaffold], "no index is built twice");
 }
 
+const PARTITIONED: &str = "create table whole (id int) partition by range (id);
+    create table part partition of whole default; insert into whole select id from t";
+const READERS: &str = "select count(*) from information_schema.table_privileges
+    where table_name in ('whole', 'part') and grantee = 'reader'";
+
+// On a paused clock, every rest and timeout could pass during one activation, which follows the real clock.
+#[tokio::test]
+async fn grants_in_a_transaction_pass_a_change_of_a_partitioned_table() {
+    let (world, mut s) = furnished(World::new().await).await;
+    run(&mut s, PARTITIONED).await;
+    run(&mut s, "grant delete on whole, part to reader").await;
+    let block = "begin; grant select on whole, part to reader; revoke delete on whole, part from reader;
+        comment on table part is 'the rest'; commit";
+    let altering = "grant update on part to reader; alter table part alter id set default 1";
+    check_holds(&world, "create index on whole (id)", &[altering], &[block]).await;
+    assert_eq!(value(&mut s, READERS).await, "2");
+}
+
+#[tokio::test]
+async fn a_grant_that_waits_for_a_statement_passes_once_its_job_has_begun() {
+    let (world, mut s) = furnished(World::new().await).await;
+    let (mut builder, mut granter) = (world.session().await, world.session().await);
+    run(&mut s, PARTITIONED).await;
+    run(&mut s, "set cluster setting schema_changes.rest = '10s'").await;
+    // The index and the grant queue for this block's claim. In either order, the grant must not outwait the rest.
+    run_block(&mut s, "begin; comment on table whole is 'busy'").await;
+    let after = |millis| tokio::time::sleep(Duration::from_millis(millis));
+    let grant = async {
+        after(100).await;
+        run(&mut granter, "set lock_timeout = '5s'").await;
+        let told = run_block(&mut granter, "grant select on whole to reader").await;
+        run(&mut granter, "set cluster setting schema_changes.rest = '0s'").await;
+        assert!(!told.contains("ERROR"), "{told}");
+    };
+    let release = async {
+        after(200).await;
+        run(&mut s, "rollback").await;
+    };
+    tokio::join!(run(&mut builder, "create index on whole (id)"), grant, release);
+    assert_eq!(value(&mut s, READERS).await, "1");
+}
+
 #[tokio::test(start_paused = true)]
 async fn a_restore_holds_the_objects_and_roles_that_it_borrows() {
     let ((world, mut s), place) = (furnished(World::new().await).await, Place::new("holds"));

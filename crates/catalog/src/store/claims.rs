@@ -119,7 +119,7 @@ impl Claims {
     }
 
     /// These claims without those on the descriptors of some tables.
-    pub(super) fn without(&self, tables: &[TableId]) -> Claims {
+    pub fn without(&self, tables: &[TableId]) -> Claims {
         let mut rest = self.clone();
         for id in tables {
             rest.0.remove_mut(&Claim::Changes(id.0));

@@ -141,7 +141,12 @@ impl Draft {
         self.claims.without(&self.passed)
     }
 
-    /// Adds a step with its claims.
+    /// `true` if a step has changed the table, and has not passed its claims.
+    pub fn has_claimed(&self, table: TableId) -> bool {
+        self.descriptors.contains_key(&table.0) && !self.passed.contains(&table)
+    }
+
+    /// Adds a step with its claims. The tables that it changes are no longer `passed`.
     ///
     /// # Errors
     /// A name is taken, or a table is not the one that its change was made for. The draft is then unchanged.
@@ -191,6 +196,7 @@ impl Draft {
             roles.into_iter().for_each(|(name, role)| self.roles.insert_mut(name, role));
         }
         self.catalog = Arc::new(catalog);
+        self.passed.retain(|id| !next.contains_key(&id.0));
         next.into_iter().for_each(|(id, new)| self.descriptors.insert_mut(id, new));
         self.claims.add(claims);
         self.steps.push_back_mut(changes);

@@ -23,6 +23,7 @@ mod passing;
 pub(crate) use design::compare_alike;
 pub(crate) use job::{fence_writers, undo_abandoned};
 pub(crate) use method::Obstacle;
+pub use passing::Passage;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -58,6 +59,8 @@ pub struct Scaffolding {
     pub refuses_locking: bool,
     /// The statement is the first of an implicit transaction, which can wait for a job by running again.
     pub may_wait: bool,
+    /// The claims of other statements that the change passes.
+    pub passage: Passage,
     /// In a block's job: its id. The job changes tables under the block's claims.
     pub job: Option<JobId>,
     /// In a block's job: the catalog and the descriptor by which it reads rows. They have the block's names.

@@ -6,12 +6,23 @@
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
-use meridian_catalog::{CatalogChange, CatalogSnapshot, JobWork, TableId};
+use meridian_catalog::{CatalogChange, CatalogSnapshot, Hold, JobWork, TableId};
 use meridian_datum::Result;
+use meridian_exec::table::held_by_job;
 use prost::Message;
 
 use crate::DdlServices;
+use crate::jobs::POLL_INTERVAL;
 use crate::jobs::crew::decode;
+
+/// The tables that a change only annotates.
+#[derive(Clone, Default)]
+pub struct Passage {
+    /// A lone statement has claimed them, so the change does not lock their claims.
+    pub(crate) passed: Vec<TableId>,
+    /// No job has listed them so far.
+    pub(crate) pending: Vec<TableId>,
+}
 
 /// The plan of a lone statement's job. That of a block's job is empty. Tags are frozen.
 #[derive(Message)]
@@ -34,29 +45,65 @@ impl DdlServices {
         }
     }
 
-    /// The tables that the changes only annotate, and that a lone statement has claimed.
-    pub(crate) async fn passed_tables(
+    /// The services for a statement's changes to `catalog`. They know which claims these changes pass.
+    pub(crate) async fn passing(
         &self,
         changes: &[CatalogChange],
         catalog: &CatalogSnapshot,
-    ) -> Result<Vec<TableId>> {
+    ) -> Result<Box<DdlServices>> {
+        let mut services = Box::new(self.clone());
         // A job's own steps change their tables without an annotation, and must wait.
-        if self.planned_on.is_none() || catalog.scaffolded().next().is_none() {
-            return Ok(Vec::new());
+        if self.planned_on.is_none() {
+            return Ok(services);
         }
-        let annotated = changes.iter().filter_map(|change| match change {
-            CatalogChange::ReplaceTable(new) => catalog.table(new.id).filter(|old| new.is_annotation_of(old)),
-            _ => None,
-        });
-        let (mut tables, mut claimed): (Vec<TableId>, _) =
-            (annotated.map(|table| table.id).collect(), BTreeSet::new());
-        if !tables.is_empty() {
-            let jobs = self.cancel.guard(self.jobs()).await??;
-            for job in jobs.into_iter().filter(|job| job.work == JobWork::Scaffold && !job.state.is_over()) {
-                claimed.extend(decode::<Claimed>(job.plan)?.tables);
+        let mut annotated = Vec::new();
+        for change in changes {
+            if let CatalogChange::ReplaceTable(new) = change
+                && catalog.table(new.id).is_some_and(|old| new.is_annotation_of(old))
+                && self.block.as_ref().is_none_or(|draft| !draft.lock().has_claimed(new.id))
+            {
+                annotated.push(new.id);
             }
         }
-        tables.retain(|id| claimed.contains(&id.0));
-        Ok(tables)
+        if !annotated.is_empty() {
+            let claimed = self.claimed_by_others(catalog).await?;
+            let (passed, pending): (Vec<TableId>, Vec<TableId>) =
+                annotated.into_iter().partition(|id| claimed.contains(id));
+            services.scaffolding.passage = Passage { passed, pending };
+        }
+        Ok(services)
+    }
+
+    /// Runs beside a wait for claims. A lone statement takes its claims a little before its job lists them.
+    ///
+    /// # Errors
+    /// A conflict once a job lists a pending table. The annotation is then planned again, and passes. It never succeeds.
+    pub(crate) async fn watch_pending_tables(&self) -> Result<()> {
+        let pending = &self.scaffolding.passage.pending;
+        loop {
+            tokio::time::sleep(POLL_INTERVAL).await;
+            let catalog = self.catalog.latest();
+            let claimed = self.claimed_by_others(&catalog).await?;
+            if let Some(id) = pending.iter().find(|id| claimed.contains(*id)) {
+                self.cancel.guard(self.await_newest_catalog()).await??;
+                return Err(held_by_job(&catalog.describe_held(Hold::Extends(*id))));
+            }
+        }
+    }
+
+    /// The tables that the lone statements of other sessions have claimed.
+    async fn claimed_by_others(&self, catalog: &CatalogSnapshot) -> Result<BTreeSet<TableId>> {
+        let mut claimed = BTreeSet::new();
+        if catalog.scaffolded().next().is_none() {
+            return Ok(claimed);
+        }
+        let own = self.scaffolding.block.as_ref().and_then(|scaffolds| scaffolds.job());
+        let jobs = self.cancel.guard(self.jobs()).await??;
+        for job in jobs {
+            if job.work == JobWork::Scaffold && !job.state.is_over() && Some(job.id) != own {
+                claimed.extend(decode::<Claimed>(job.plan)?.tables.into_iter().map(TableId));
+            }
+        }
+        Ok(claimed)
     }
 }

@@ -187,7 +187,7 @@ impl Txn {
         self.guards.has_table_locks = false;
         self.guards.named.clear();
         let Some(guarded) = self.guards.current.take() else { return };
-        let claims = self.draft().map(|draft| draft.claims().clone());
+        let claims = self.draft().map(|draft| draft.locks());
         let earlier = self.guards.earlier.get_or_insert_default();
         claims.iter().for_each(|claims| earlier.claims.add(claims));
         for lock in std::mem::take(&mut guarded.state.lock().asked) {
