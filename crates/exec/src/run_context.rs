@@ -103,6 +103,8 @@ pub struct RunProfile {
     pub row_security: bool,
     /// `import_rows`. It does not hold for an owner's code.
     pub imports_rows: bool,
+    /// `role` is that of `restricted_role`. See [`Steering::lifts_forced_policies`].
+    pub lifts_forced_policies: bool,
     /// `createrole_self_grant`
     pub self_grant: meridian_plan::role::SelfGrant,
     /// The version whose limits on rights apply: the later of `postgres_version` and the cluster's default.
@@ -142,6 +144,7 @@ impl Default for RunProfile {
             search_path: Arc::new([]),
             row_security: true,
             imports_rows: false,
+            lifts_forced_policies: false,
             self_grant: Default::default(),
             rights_version: PostgresVersion::default(),
             checks_bodies: true,
@@ -168,6 +171,7 @@ impl RunProfile {
             is_unlisted: self.is_unlisted && self.role == owner.role,
             is_restricted: self.is_restricted || owner.is_restricted,
             imports_rows: false,
+            lifts_forced_policies: false,
             ..self.clone()
         }
     }
@@ -187,6 +191,7 @@ impl RunProfile {
             search_path,
             row_security,
             imports_rows,
+            lifts_forced_policies,
             self_grant,
             rights_version,
             checks_bodies,
@@ -206,6 +211,7 @@ impl RunProfile {
             && self.search_path == *search_path
             && self.row_security == *row_security
             && self.imports_rows == *imports_rows
+            && self.lifts_forced_policies == *lifts_forced_policies
             && self.self_grant == *self_grant
             && self.rights_version == *rights_version
             && self.checks_bodies == *checks_bodies
@@ -329,6 +335,7 @@ impl RunContext {
                 are_values_final: false,
                 settings: &[],
                 imports_rows: profile.imports_rows,
+                lifts_forced_policies: profile.lifts_forced_policies,
             },
         })
     }

@@ -185,6 +185,8 @@ pub struct Steering<'a> {
     pub settings: &'a [CustomSetting],
     /// `import_rows`
     pub imports_rows: bool,
+    /// With `row_security` off, the role reaches all rows of its own tables, despite `FORCE ROW LEVEL SECURITY`.
+    pub lifts_forced_policies: bool,
 }
 
 /// The name of a setting in lower case, and its value.

@@ -158,6 +158,7 @@ impl CachedPlan {
                 || then.search_path == now.search_path
                     && then.role == now.role
                     && then.row_security == now.row_security
+                    && then.lifts_forced_policies == now.lifts_forced_policies
         };
         self.profile.as_ref().is_none_or(is_same)
     }

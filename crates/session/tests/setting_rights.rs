@@ -152,3 +152,31 @@ async fn a_definer_function_does_not_get_the_rights_of_its_caller() {
         assert!(told.contains("ERROR 42501"), "{name}: {told}");
     }
 }
+
+#[tokio::test]
+async fn a_restricted_role_lasts_exactly_as_long_as_its_transaction() {
+    let (_world, mut root) = world().await;
+    let function = "create function f(text) returns void language plpgsql as $$ begin execute $1; end $$";
+    run(&mut root, function).await;
+    for sql in ["set restricted_role = eve", "alter role eve set restricted_role = staff"] {
+        assert!(run_block(&mut root, sql).await.contains("ERROR 55P02"), "{sql}");
+    }
+    for sql in [
+        "reset role",
+        "reset session authorization",
+        "reset restricted_role",
+        "reset all",
+        "select set_config('restricted_role', '', true)",
+        "create temporary table t (n int)",
+    ] {
+        run(&mut root, "begin; set local restricted_role = eve").await;
+        let told = run_block(&mut root, &format!("select f($${sql}$$)")).await;
+        assert!(told.contains("ERROR 42501"), "{sql}: {told}");
+        run(&mut root, "rollback").await;
+    }
+    run(&mut root, "begin; set local restricted_role = eve; select f('set work_mem = 9999')").await;
+    assert_eq!(value(&mut root, STATE).await, "everootorigin-1");
+    run(&mut root, "commit").await;
+    assert_eq!(value(&mut root, STATE).await, "rootrootorigin-1");
+    assert_ne!(value(&mut root, "show work_mem").await, "9999kB");
+}

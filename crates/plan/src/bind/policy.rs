@@ -89,6 +89,9 @@ impl Binder<'_> {
             return Ok(None);
         }
         if !self.ctx.row_security {
+            if self.ctx.steering.lifts_forced_policies && self.acting_as.is_none() && who.is(&table.owner) {
+                return Ok(None);
+            }
             let message =
                 format!("query would be affected by row-level security policy for table \"{}\"", table.name);
             return Err(SqlError::new(SqlState::INSUFFICIENT_PRIVILEGE, message));

@@ -17,6 +17,7 @@ mod options;
 pub mod profile;
 pub mod receipts;
 mod release_18;
+mod restricted;
 pub mod results;
 mod rights;
 mod server;
@@ -280,6 +281,7 @@ impl Settings {
         name: &str,
         value: &str,
     ) -> Result<(), SqlError> {
+        restricted::check_lasting(name, Some(value))?;
         match table::find_in(name, version) {
             Some(s) if !s.can_be_given() => Err(refuse(s)),
             Some(s) => {
@@ -344,6 +346,11 @@ impl Settings {
     /// [`Setter::check`] first.
     pub fn set(&mut self, name: &str, value: Option<&str>, is_local: bool) -> Result<(), SqlError> {
         self.check_reset(name, value)?;
+        // A restricted role's code must not choose the settings of the session's later statements.
+        let is_local = is_local || self.restricted_role().is_some();
+        if !is_local {
+            restricted::check_lasting(name, value)?;
+        }
         let (key, normal) = match self.find(name) {
             Some(s) if !s.can_be_set() => return Err(refuse(s)),
             Some(s) => {
@@ -410,9 +417,10 @@ impl Settings {
         Ok(())
     }
 
-    /// The owner whose code the session is running.
+    /// The owner whose code the session is running, or else the role of `restricted_role`.
     pub fn owner(&self) -> Option<Owner> {
-        self.owner.clone()
+        let restricted = || Some(Owner { role: self.restricted_role()?.clone(), is_restricted: true });
+        self.owner.clone().or_else(restricted)
     }
 
     /// Begins or ends an owner's code. Returns the previous owner.

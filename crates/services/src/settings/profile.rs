@@ -70,6 +70,7 @@ impl Settings {
             search_path: meridian_catalog::split_names(&self.value("search_path")).unwrap_or_default().into(),
             row_security: is_on("row_security"),
             imports_rows: is_on("import_rows"),
+            lifts_forced_policies: false,
             self_grant: SelfGrant { inherits: grants_itself("inherit"), may_set: grants_itself("set") },
             checks_bodies: is_on("check_function_bodies"),
             body_rules: BodyRules { has_escapes: !is_on("standard_conforming_strings"), shadowing },
@@ -83,8 +84,9 @@ impl Settings {
                 .iter()
                 .any(|name| !matches!(given(name), "" | "none")),
         };
-        match &self.owner {
+        match &self.owner() {
             Some(owner) => RunProfile {
+                lifts_forced_policies: self.owner.is_none(),
                 is_unlisted: self.unlisted.as_ref() == Some(&owner.role),
                 ..profile.as_owner(owner)
             },

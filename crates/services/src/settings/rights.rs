@@ -107,9 +107,11 @@ impl<'a> Setter<'a> {
         Err(denied(format!("permission denied to set parameter \"{}\"", setting.name)))
     }
 
-    /// Refuses a `role` or `session_authorization` that the session may not take.
+    /// Refuses a `role`, `session_authorization` or `restricted_role` that the session may not take.
     pub(super) fn check_identity(&self, name: &str, value: Option<&str>) -> Result<(), SqlError> {
-        let Some(name @ ("role" | "session_authorization")) = table::find(name).map(|s| s.name) else {
+        let Some(name @ ("role" | "session_authorization" | table::RESTRICTED_ROLE)) =
+            table::find(name).map(|s| s.name)
+        else {
             return Ok(());
         };
         if let Some(owner) = self.owner {
@@ -121,6 +123,7 @@ impl<'a> Setter<'a> {
             return Err(denied(format!("cannot set parameter \"{name}\" within {place}")));
         }
         let is_role = name == "role";
+        let value = value.filter(|wanted| !(name == table::RESTRICTED_ROLE && wanted.is_empty()));
         let Some(wanted) = value.filter(|wanted| *wanted != self.login && !(is_role && *wanted == "none"))
         else {
             return Ok(());

@@ -148,6 +148,9 @@ pub(crate) const POSTGRES_VERSION: &str = "postgres_version";
 /// The setting that makes all transactions of a session read-only, the open one too.
 pub(super) const SPANNER_READONLY: &str = "spanner.readonly";
 
+/// The setting that makes the rest of a transaction a security-restricted operation of a role.
+pub(super) const RESTRICTED_ROLE: &str = "restricted_role";
+
 /// The settings of version 15 but [those of the server](super::server), sorted by name without regard to case.
 pub static SETTINGS: &[Setting] = &[
     user("after_receipt", "", Kind::Receipt),
@@ -354,6 +357,7 @@ pub static SETTINGS: &[Setting] = &[
     user("receipt_timeout", "5s", milliseconds(0)),
     user("recursive_worktable_factor", "10", Kind::Real { min: 0.001, max: 1e6 }),
     user("report_receipt", "off", B),
+    superuser(RESTRICTED_ROLE, "", T),
     user("result_cache", "auto", Kind::Enum(&["auto", "on", "off"])),
     user("role", "none", T),
     of_role("role_memory_limit", "-1", kilobytes(-1)),

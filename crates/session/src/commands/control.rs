@@ -495,7 +495,10 @@ impl Client {
         name: Option<&str>,
     ) -> Result<&'static str, SqlError> {
         match name {
-            None => self.settings.lock().reset_all(),
+            None => {
+                self.settings.lock().check_reset_all()?;
+                self.settings.lock().reset_all();
+            }
             Some(name) => {
                 self.as_setter(catalog, |setter| setter.check(name, None))?;
                 self.settings.lock().set(name, None, false)?;
