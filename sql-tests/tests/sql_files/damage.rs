@@ -12,6 +12,37 @@ fn survey(url: &str) -> (Option<i32>, String) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_check_runs_as_its_tables_owner() {
+    let cluster = Cluster::start(ClusterKind::Demo, "damage-owner").await;
+    let url = cluster.url(0);
+    let client = connect(&url).await.unwrap();
+    let setup = "CREATE ROLE ann;
+        CREATE FUNCTION is_fit(n int) RETURNS bool LANGUAGE plpgsql AS $$
+        BEGIN
+            IF current_setting('row_security')::bool THEN RETURN true; END IF;
+            ASSERT current_user = 'ann' AND current_schemas(false) = '{}', 'another context';
+            RETURN n > 1;
+        END $$;
+        CREATE TABLE box (n int PRIMARY KEY CONSTRAINT fit CHECK (is_fit(n)));
+        INSERT INTO box VALUES (1), (2)";
+    client.batch_execute(setup).await.unwrap();
+    client.batch_execute("ALTER TABLE box OWNER TO ann").await.unwrap();
+    client
+        .batch_execute("ALTER TABLE box ENABLE ROW LEVEL SECURITY, FORCE ROW LEVEL SECURITY")
+        .await
+        .unwrap();
+
+    let (status, script) = survey(&url);
+    assert_eq!(status, Some(1), "{script}");
+    assert!(script.contains("violate the check fit: 1"), "{script}");
+    // Like psql, this sends each statement by itself.
+    for statement in script.split_once('\n').unwrap().1.split_inclusive(";\n") {
+        client.batch_execute(statement).await.unwrap();
+    }
+    assert_eq!(survey(&url), (Some(0), String::new()));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_script_mends_each_finding_in_another_database() {
     let cluster = Cluster::start(ClusterKind::Demo, "damage").await;
     let url = cluster.url(0);

@@ -1,5 +1,6 @@
--- Doubtful definitions: the finding, the statements that mend it, and whether it is invalid. An invalid one is dropped,
--- because its text has lost its meaning. A valid one is created again, which fixes its names and literals.
+-- Doubtful definitions: the finding, the statements that mend it, whether it is invalid, and the owner if these
+-- statements evaluate a check. An invalid one is dropped, because its text has lost its meaning. A valid one is created
+-- again, which fixes its names and literals.
 WITH doubt AS (
     SELECT relation, kind, name, bool_or(setting = 'invalid') AS is_invalid, min(stored_value) AS error,
         string_agg(replace(setting, 'guessed', 'search_path'), ' and ' ORDER BY setting) AS settings
@@ -10,10 +11,10 @@ WITH doubt AS (
             FROM pg_constraint WHERE contype = 'c' AND coninhcount > 0)
     GROUP BY relation, kind, name
 ), rel AS (
-    SELECT d.*, c.oid, c.relnamespace, c.reloptions
+    SELECT d.*, c.oid, c.relnamespace, c.reloptions, c.relowner
     FROM doubt d JOIN pg_class c ON c.oid::regclass::text = d.relation
 ), dom AS (
-    SELECT d.*, t.oid, t.typdefault
+    SELECT d.*, t.oid, t.typdefault, t.typowner
     FROM doubt d JOIN pg_type t ON t.typtype = 'd' AND format('%s.%I', t.typnamespace::regnamespace, t.typname) = d.relation
 ), routine AS (
     SELECT d.*, p.oid, count(*) OVER (PARTITION BY d.relation, d.kind, d.name) AS overloads
@@ -75,26 +76,33 @@ WITH doubt AS (
 SELECT format('%s %I of %s ', kind, name, relation)
         || CASE WHEN is_invalid THEN format(E'is invalid: %s\nWrite it anew. It was: %s', error, definition)
             ELSE format(E'depends on each session''s %s.\nCreate it again under the setting that you mean.', settings) END,
-    CASE WHEN is_invalid THEN removal ELSE E'BEGIN;\n' || renewal || E'\nCOMMIT;' END, is_invalid
+    CASE WHEN is_invalid THEN removal
+        -- A check runs as it is added, so it gets the session's path only if its names need that.
+        WHEN kind = 'check' AND settings !~ 'search_path' THEN renewal
+        ELSE E'SET LOCAL search_path TO DEFAULT;\n' || renewal END,
+    is_invalid, CASE kind WHEN 'check' THEN (SELECT rolname FROM pg_roles WHERE pg_roles.oid = coalesce(relowner, typowner) AND NOT rolsuper) END
 FROM doubt LEFT JOIN part USING (relation, kind, name)
+    LEFT JOIN (SELECT relation, kind, name, relowner FROM rel) r USING (relation, kind, name)
+    LEFT JOIN (SELECT relation, kind, name, typowner FROM dom) t USING (relation, kind, name)
 UNION ALL
 SELECT format('index %s is missing from partitions of %s', c.oid::regclass, i.indrelid::regclass),
     CASE WHEN NOT EXISTS (SELECT FROM pg_constraint k WHERE k.conindid = c.oid) THEN
-        format(E'BEGIN;\nDROP INDEX %s;\n%s;\nCOMMIT;', c.oid::regclass, replace(pg_get_indexdef(c.oid),
+        format(E'DROP INDEX %s;\n%s;', c.oid::regclass, replace(pg_get_indexdef(c.oid),
             format(' ON ONLY %s USING ', i.indrelid::regclass), format(' ON %s USING ', i.indrelid::regclass))) END,
-    false
+    false, NULL
 FROM pg_index i JOIN pg_class c ON c.oid = i.indexrelid
 WHERE c.relkind = 'I' AND NOT i.indisvalid AND NOT c.relispartition
 UNION ALL
 SELECT format('foreign key %I of %s has no unique index to refer to', conname, conrelid::regclass),
     format('CREATE UNIQUE INDEX ON %s (%s);', confrelid::regclass,
         (SELECT string_agg(quote_ident(attname), ', ' ORDER BY array_position(confkey, attnum))
-         FROM pg_attribute WHERE attrelid = confrelid AND attnum = ANY (confkey))), false
+         FROM pg_attribute WHERE attrelid = confrelid AND attnum = ANY (confkey))), false, NULL
 FROM pg_constraint WHERE contype = 'f' AND conindid = 0 AND conparentid = 0
 UNION ALL
 SELECT format('partition %s lacks the constraint %I of %s', c.oid::regclass, k.conname, k.conrelid::regclass),
     format('ALTER TABLE %s ADD %s%s;', c.oid::regclass,
-        CASE k.contype WHEN 'c' THEN format('CONSTRAINT %I ', k.conname) END, pg_get_constraintdef(k.oid)), false
+        CASE k.contype WHEN 'c' THEN format('CONSTRAINT %I ', k.conname) END, pg_get_constraintdef(k.oid)), false,
+    (SELECT rolname FROM pg_roles WHERE pg_roles.oid = c.relowner AND NOT rolsuper)
 FROM pg_inherits h JOIN pg_class c ON c.oid = h.inhrelid AND c.relispartition AND c.relkind IN ('r', 'p')
     JOIN pg_constraint k ON k.conrelid = h.inhparent AND k.contype IN ('c', 'p')
 WHERE NOT EXISTS (SELECT FROM pg_constraint own WHERE own.conrelid = c.oid

@@ -5,6 +5,9 @@
 //! ```
 //! The command is a client whose transactions are read-only. The server builds the statements from its catalog, so it
 //! quotes all names. It also scans and counts the rows, so the command's memory does not grow with them.
+//!
+//! Checks, domains and casts can call users' functions. So each statement that evaluates them runs as the table's owner,
+//! here and in the script. An `owner` is empty if it is a superuser.
 
 mod report;
 mod session;
@@ -54,17 +57,18 @@ struct Rule {
     /// True for a row that breaks the rule.
     condition: String,
     mend: String,
+    owner: String,
 }
 
 impl Rule {
-    fn of([table, parent, scope, name, source, what, condition, mend]: [String; 8]) -> Rule {
+    fn of([table, parent, scope, name, source, what, condition, mend, owner]: [String; 9]) -> Rule {
         let scope = match scope.as_str() {
             "row" => Scope::Row,
             "index" => Scope::Index,
             "table" => Scope::Table,
             _ => Scope::Reference,
         };
-        Rule { table, parent, scope, name, source, what, condition, mend }
+        Rule { table, parent, scope, name, source, what, condition, mend, owner }
     }
 }
 
@@ -109,32 +113,32 @@ struct Survey<'a> {
 impl Survey<'_> {
     async fn database(&mut self) -> Result<()> {
         self.report.progress("definitions");
-        let definitions = self.session.list::<3>(include_str!("definitions.sql")).await?;
+        let definitions = self.session.list::<4>(include_str!("definitions.sql")).await?;
         // An invalid definition fails the statements that mend rows, and invalid rows fail a new definition.
-        for [finding, mend, _] in definitions.iter().filter(|row| row[2] == "t") {
+        for [finding, mend, ..] in definitions.iter().filter(|row| row[2] == "t") {
             self.report.finding(finding, mend);
         }
         self.rows().await?;
-        for [finding, mend, _] in definitions.iter().filter(|row| row[2] != "t") {
-            self.report.finding(finding, mend);
+        for [finding, mend, _, owner] in definitions.iter().filter(|row| row[2] != "t") {
+            self.report.finding_of(owner, finding, mend);
         }
         Ok(())
     }
 
     async fn rows(&mut self) -> Result<()> {
-        let tables = self.session.list::<2>(include_str!("tables.sql")).await?;
+        let tables = self.session.list::<3>(include_str!("tables.sql")).await?;
         let rules: Vec<Rule> =
-            self.session.list::<8>(include_str!("rules.sql")).await?.into_iter().map(Rule::of).collect();
+            self.session.list::<9>(include_str!("rules.sql")).await?.into_iter().map(Rule::of).collect();
         let references: Vec<&Rule> = rules.iter().filter(|rule| rule.scope == Scope::Reference).collect();
         let mut by_table: BTreeMap<&str, Vec<&Rule>> = BTreeMap::new();
         for rule in rules.iter().filter(|rule| rule.scope != Scope::Reference) {
             by_table.entry(rule.table.as_str()).or_default().push(rule);
         }
         let mut unsound: BTreeSet<String> = BTreeSet::new();
-        for (at, [oid, name]) in tables.iter().enumerate() {
+        for (at, table @ [oid, name, _]) in tables.iter().enumerate() {
             self.report.progress(&format!("table {} of {}, {name}", at + 1, tables.len()));
             let own = by_table.remove(oid.as_str()).unwrap_or_default();
-            if !self.table(oid, name, &own, &references).await? {
+            if !self.table(table, &own, &references).await? {
                 unsound.insert(oid.clone());
                 let ancestors = format!("SELECT relid::oid FROM pg_partition_ancestors({oid})");
                 unsound.extend(self.session.list::<1>(&ancestors).await?.into_iter().flatten());
@@ -153,7 +157,8 @@ impl Survey<'_> {
     }
 
     /// Returns `true` if the table passes `check_table`.
-    async fn table(&mut self, oid: &str, name: &str, rules: &[&Rule], references: &[&Rule]) -> Result<bool> {
+    async fn table(&mut self, table: &[String; 3], rules: &[&Rule], references: &[&Rule]) -> Result<bool> {
+        let [oid, name, owner] = table;
         self.session
             .list::<1>(&format!("SELECT set_config('damage.relation', {}, false)", literal(name)))
             .await?;
@@ -167,8 +172,8 @@ impl Survey<'_> {
             }
             MISTYPED => {
                 let children: Vec<&Rule> =
-                    references.iter().copied().filter(|rule| rule.parent == oid).collect();
-                self.mistyped_table(&format!("{name}: {text}"), rules, &children).await?;
+                    references.iter().copied().filter(|rule| rule.parent == *oid).collect();
+                self.mistyped_table(owner, &format!("{name}: {text}"), rules, &children).await?;
             }
             _ => self.report.unchecked(name, &text),
         }
@@ -182,7 +187,7 @@ impl Survey<'_> {
         if let Some(first) = of_rows.first() {
             let any: Vec<String> = of_rows.iter().map(|rule| format!("({})", rule.condition)).collect();
             let sql = format!("SELECT count(*) FROM {} WHERE {}", first.source, any.join(" OR "));
-            are_obeyed = matches!(self.session.count(&sql).await?, Ok(0));
+            are_obeyed = matches!(self.session.count(&first.owner, &sql).await?, Ok(0));
         }
         for rule in rules {
             if rule.scope == Scope::Table || (rule.scope == Scope::Row && !are_obeyed) {
@@ -201,7 +206,13 @@ impl Survey<'_> {
     }
 
     /// A rewrite converts the values and keys. If some rows would fail it, the table is filled again without them.
-    async fn mistyped_table(&mut self, finding: &str, rules: &[&Rule], children: &[&Rule]) -> Result<()> {
+    async fn mistyped_table(
+        &mut self,
+        owner: &str,
+        finding: &str,
+        rules: &[&Rule],
+        children: &[&Rule],
+    ) -> Result<()> {
         let [
             read_rows,
             read_keys,
@@ -213,15 +224,16 @@ impl Survey<'_> {
             refill,
             add_keys,
         ] = self.session.row::<9>(include_str!("remedies.sql")).await?;
-        let sift = if self.is_readable(&read_rows).await? {
+        let sift = if self.is_readable(owner, &read_rows).await? {
             // DELETE goes by the converted key, so it would remove the wrong one of two rows that share it.
-            if matches!(self.session.count(&format!("{WITHOUT_INDEXES}{count_twins}")).await?, Ok(0)) {
+            let twins = self.session.count(owner, &format!("{WITHOUT_INDEXES}{count_twins}")).await?;
+            if matches!(twins, Ok(0)) {
                 self.damaged_table(rules).await?;
-                self.report.finding(finding, &format!("BEGIN;\n{rewrite}\nCOMMIT;"));
+                self.report.finding_of(owner, finding, &rewrite);
                 return Ok(());
             }
             sift_twins
-        } else if self.is_readable(&read_keys).await? {
+        } else if self.is_readable(owner, &read_keys).await? {
             sift_values
         } else {
             sift_keys
@@ -235,27 +247,38 @@ impl Survey<'_> {
         }
         let orphans: Vec<String> = children.iter().map(|rule| format!("{}\n", rule.mend)).collect();
         let mend = format!("{WITHOUT_INDEXES}{sift}\n{refill}\n{}{add_keys}", orphans.concat());
-        self.report.finding_in_rows(&finding, mend.trim_end());
+        self.report.finding_in_rows(owner, &finding, mend.trim_end());
         Ok(())
     }
 
     /// Any other failure than damage is left to the rewrite, which loses no row.
-    async fn is_readable(&mut self, sql: &str) -> Result<bool> {
-        let counted = self.session.count(&format!("{WITHOUT_INDEXES}{sql}")).await?;
+    async fn is_readable(&mut self, owner: &str, sql: &str) -> Result<bool> {
+        let counted = self.session.count(owner, &format!("{WITHOUT_INDEXES}{sql}")).await?;
         Ok(!counted.is_err_and(|refusal| refusal.state == MISTYPED))
     }
 
     /// Counts the rows that break a rule, after the statements in `settings`.
     async fn rule(&mut self, rule: &Rule, settings: &str) -> Result<()> {
         let sql = format!("{settings}SELECT count(*) FROM {} WHERE {}", rule.source, rule.condition);
-        match self.session.count(&sql).await? {
+        match self.session.count(&rule.owner, &sql).await? {
             Ok(0) => {}
-            Ok(count) => self
-                .report
-                .finding_in_rows(&format!("{}: {count}", rows_of(rule)), &format!("{settings}{}", rule.mend)),
+            Ok(count) => self.report.finding_in_rows(
+                &rule.owner,
+                &format!("{}: {count}", rows_of(rule)),
+                &format!("{settings}{}", rule.mend),
+            ),
             Err(Refusal { message, .. }) => self.report.unchecked(&rows_of(rule), &message),
         }
         Ok(())
+    }
+}
+
+/// The statement after which a transaction goes on as `owner`, with no way back for the owner's functions.
+fn acting_as(owner: &str) -> String {
+    if owner.is_empty() {
+        String::new()
+    } else {
+        format!("SET LOCAL restricted_role = {};\n", literal(owner))
     }
 }
 

@@ -1,5 +1,12 @@
 //! Prints the findings as a script for psql.
 
+use super::acting_as;
+use crate::sql::ident;
+
+/// The script's statements need the settings under which the command has printed and tried them.
+const SETTINGS: &str = "SET client_encoding = 'UTF8'; SET standard_conforming_strings = on; \
+    SET search_path = ''; SET row_security = off;";
+
 /// Comes before the first statement that changes rows in a database.
 const SET_ASIDE: &str = "CREATE SCHEMA IF NOT EXISTS set_aside;\n\
     CREATE TABLE IF NOT EXISTS set_aside.rows (relation text, reason text, content jsonb);";
@@ -40,16 +47,33 @@ impl Report {
         println!("{}{mend}\n", comment(finding));
     }
 
-    /// `mend` changes rows. It runs without triggers and referential actions, so that it changes no others.
-    pub(super) fn finding_in_rows(&mut self, finding: &str, mend: &str) {
+    /// `mend` runs in a transaction of `owner`.
+    pub(super) fn finding_of(&mut self, owner: &str, finding: &str, mend: &str) {
+        if mend.is_empty() {
+            self.finding(finding, "");
+        } else {
+            self.finding(finding, &format!("BEGIN;\n{}{mend}\nCOMMIT;", acting_as(owner)));
+        }
+    }
+
+    /// `mend` changes rows as `owner`. It runs without ordinary triggers and referential actions, so that it changes no others.
+    pub(super) fn finding_in_rows(&mut self, owner: &str, finding: &str, mend: &str) {
         self.connect();
         if !std::mem::replace(&mut self.has_set_aside, true) {
             println!("{SET_ASIDE}\n");
         }
-        self.finding(
-            finding,
-            &format!("BEGIN;\nSET LOCAL session_replication_role = replica;\n{mend}\nCOMMIT;"),
+        let mut script = format!(
+            "BEGIN;\nSET LOCAL session_replication_role = replica;\n{}{mend}\nCOMMIT;",
+            acting_as(owner)
         );
+        if !owner.is_empty() {
+            let role = ident(owner);
+            script = format!(
+                "GRANT ALL ON SCHEMA set_aside TO {role}; GRANT INSERT ON set_aside.rows TO {role};\n{script}\n\
+                REVOKE ALL ON SCHEMA set_aside FROM {role}; REVOKE INSERT ON set_aside.rows FROM {role};"
+            );
+        }
+        self.finding(finding, &script);
     }
 
     pub(super) fn unchecked(&mut self, what: &str, reason: &str) {
@@ -65,7 +89,7 @@ impl Report {
     fn connect(&mut self) {
         if !std::mem::replace(&mut self.is_connected, true) {
             println!("\\connect -reuse-previous=on postgresql:///{}", percent_encoded(&self.database));
-            println!("SET client_encoding = 'UTF8'; SET standard_conforming_strings = on;\n");
+            println!("{SETTINGS}\n");
         }
     }
 }

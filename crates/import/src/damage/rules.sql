@@ -1,6 +1,6 @@
 -- The rules that rows must obey. The columns are the fields of `Rule`.
 WITH rel AS (
-    SELECT oid, relkind, relispartition, oid::regclass::text AS name,
+    SELECT oid, relkind, relowner, oid::regclass::text AS name,
         CASE relkind WHEN 'r' THEN 'ONLY ' ELSE '' END || oid::regclass::text AS source
     FROM pg_class WHERE relkind IN ('r', 'p') AND oid >= 16384 AND relpersistence <> 't'
 ), col AS (
@@ -115,7 +115,8 @@ WITH rel AS (
 )
 SELECT rel.oid, parent, scope, name, source, what, condition,
     coalesce(mend, format(E'WITH gone AS (DELETE FROM %s WHERE %s RETURNING *)\n'
-        'INSERT INTO set_aside.rows SELECT %L, %L, pg_catalog.to_jsonb(gone.*) FROM gone;', source, condition, name, what))
+        'INSERT INTO set_aside.rows SELECT %L, %L, pg_catalog.to_jsonb(gone.*) FROM gone;', source, condition, name, what)),
+    (SELECT rolname FROM pg_roles WHERE pg_roles.oid = relowner AND NOT rolsuper)
 FROM rule JOIN rel USING (oid)
 -- Invalid rows go first, because they fail an update.
 ORDER BY name, mend IS NOT NULL, what

@@ -5,9 +5,11 @@ use std::time::{Duration, Instant};
 
 use meridian_publisher::{Connection, PublisherError, Target};
 
+use super::acting_as;
 use crate::error::{ImportError, Result};
 
-/// Overrides what the database or the role may have set. With an empty path, the catalog prints each name with its schema.
+/// Overrides what the database or the role may have set. With an empty path, the catalog prints each name with its schema,
+/// and no role's function can pass for a built-in one.
 const SETTINGS: &str = "SET default_transaction_read_only = on; SET search_path = ''; SET row_security = off; \
     SET standard_conforming_strings = on; SET quote_all_identifiers = off; SET read_staleness = 'strong'; \
     SET statement_timeout = 0; SET transaction_timeout = 0; SET idle_session_timeout = 0";
@@ -62,9 +64,13 @@ impl Session {
         self.list::<N>(sql).await?.pop().ok_or_else(|| unexpected("no row"))
     }
 
-    /// Runs a count of users' rows. It gets the database's own path, which the functions in their constraints may need.
-    pub(super) async fn count(&mut self, sql: &str) -> Result<std::result::Result<u64, Refusal>> {
-        match self.row::<1>(&format!("SET LOCAL search_path TO DEFAULT; {sql}")).await {
+    /// Runs a count of a table's rows as its owner.
+    pub(super) async fn count(
+        &mut self,
+        owner: &str,
+        sql: &str,
+    ) -> Result<std::result::Result<u64, Refusal>> {
+        match self.row::<1>(&format!("{}{sql}", acting_as(owner))).await {
             Ok([count]) => count.parse::<u64>().map(Ok).map_err(|_| unexpected("a count that is no number")),
             Err(ImportError::Server { error: PublisherError::Server { state, message }, .. }) => {
                 Ok(Err(Refusal { state, message }))
