@@ -12,12 +12,33 @@ fn survey(url: &str) -> (Option<i32>, String) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_script_leaves_sound_rows_alone() {
+    let cluster = Cluster::start(ClusterKind::Demo, "damage-sound").await;
+    let url = cluster.url(0);
+    let client = connect(&url).await.unwrap();
+    let keys = "CREATE TABLE land (code char(3) PRIMARY KEY, name text COLLATE \"C\" UNIQUE);
+        CREATE TABLE town (code text REFERENCES land, name text COLLATE \"POSIX\" REFERENCES land (name));
+        INSERT INTO land VALUES ('NO', 'Norway');
+        INSERT INTO town VALUES ('NO ', 'Norway')";
+    client.batch_execute(keys).await.unwrap();
+    assert_eq!(survey(&url), (Some(0), String::new()));
+
+    let local_day = "SET TimeZone = 'Asia/Tokyo';
+        CREATE TABLE visit (at timestamptz CHECK (at::date = '2020-01-02'));
+        INSERT INTO visit VALUES ('2020-01-02 01:00')";
+    client.batch_execute(local_day).await.unwrap();
+    let (status, script) = survey(&url);
+    assert_eq!(status, Some(2), "{script}");
+    assert!(script.lines().all(|line| line.is_empty() || line.starts_with("--")), "{script}");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_check_runs_as_its_tables_owner() {
     let cluster = Cluster::start(ClusterKind::Demo, "damage-owner").await;
     let url = cluster.url(0);
     let client = connect(&url).await.unwrap();
     let setup = "CREATE ROLE ann;
-        CREATE FUNCTION is_fit(n int) RETURNS bool LANGUAGE plpgsql AS $$
+        CREATE FUNCTION is_fit(n int) RETURNS bool IMMUTABLE LANGUAGE plpgsql AS $$
         BEGIN
             IF current_setting('row_security')::bool THEN RETURN true; END IF;
             ASSERT current_user = 'ann' AND current_schemas(false) = '{}', 'another context';

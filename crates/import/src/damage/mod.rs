@@ -34,7 +34,7 @@ const WITHOUT_INDEXES: &str = "SET LOCAL enable_indexscan = off; SET LOCAL enabl
 enum Scope {
     /// Each row by itself.
     Row,
-    /// The rows of a unique index. The rule holds if `check_table` passes.
+    /// The rows of a unique or exclusion index. The rule holds if `check_table` passes.
     Index,
     /// All rows of a table, or of its partitions.
     Table,
@@ -56,6 +56,7 @@ struct Rule {
     what: String,
     /// True for a row that breaks the rule.
     condition: String,
+    /// Empty if a sound row can come to break the rule.
     mend: String,
     owner: String,
 }
@@ -139,9 +140,7 @@ impl Survey<'_> {
             self.report.progress(&format!("table {} of {}, {name}", at + 1, tables.len()));
             let own = by_table.remove(oid.as_str()).unwrap_or_default();
             if !self.table(table, &own, &references).await? {
-                unsound.insert(oid.clone());
-                let ancestors = format!("SELECT relid::oid FROM pg_partition_ancestors({oid})");
-                unsound.extend(self.session.list::<1>(&ancestors).await?.into_iter().flatten());
+                unsound.extend(self.with_ancestors(oid).await?);
             }
         }
         for rule in by_table.into_values().flatten().chain(references) {
@@ -154,6 +153,12 @@ impl Survey<'_> {
             }
         }
         Ok(())
+    }
+
+    /// The oids of a table, and of those that it is a partition of.
+    async fn with_ancestors(&mut self, oid: &str) -> Result<Vec<String>> {
+        let sql = format!("SELECT {oid}::oid UNION SELECT relid::oid FROM pg_partition_ancestors({oid})");
+        Ok(self.session.list::<1>(&sql).await?.into_iter().flatten().collect())
     }
 
     /// Returns `true` if the table passes `check_table`.
@@ -171,8 +176,9 @@ impl Survey<'_> {
                 self.report.finding(&format!("{name}: {text}\n{warning}"), &mend);
             }
             MISTYPED => {
+                let parents = self.with_ancestors(oid).await?;
                 let children: Vec<&Rule> =
-                    references.iter().copied().filter(|rule| rule.parent == *oid).collect();
+                    references.iter().copied().filter(|rule| parents.contains(&rule.parent)).collect();
                 self.mistyped_table(owner, &format!("{name}: {text}"), rules, &children).await?;
             }
             _ => self.report.unchecked(name, &text),
@@ -262,6 +268,14 @@ impl Survey<'_> {
         let sql = format!("{settings}SELECT count(*) FROM {} WHERE {}", rule.source, rule.condition);
         match self.session.count(&rule.owner, &sql).await? {
             Ok(0) => {}
+            Ok(count) if rule.mend.is_empty() => self.report.unchecked(
+                &rows_of(rule),
+                &format!(
+                    "{count} do so now, but that may depend on the time or the session. To see them:\n\
+                    SELECT * FROM {} WHERE {};",
+                    rule.source, rule.condition
+                ),
+            ),
             Ok(count) => self.report.finding_in_rows(
                 &rule.owner,
                 &format!("{}: {count}", rows_of(rule)),

@@ -3,7 +3,7 @@
 --   3      the count of rows that repeat a primary key
 --   4      the rewrite
 --   5-7    copy the sound rows, and set aside those with an unreadable value, an unreadable key, or a repeated key
---   8      drop the foreign keys that refer to the table, and replace its rows by the sound ones
+--   8      drop the foreign keys that refer to the table or its ancestors, and replace its rows by the sound ones
 --   9      add those foreign keys again
 WITH rel AS (
     SELECT oid, relkind, oid::regclass::text AS name, coalesce(pg_partition_root(oid), oid::regclass) AS root
@@ -33,7 +33,8 @@ WITH rel AS (
     SELECT string_agg(format(E'ALTER TABLE %s DROP CONSTRAINT %I;\n', conrelid::regclass, conname), '') AS drops,
         string_agg(format(E'ALTER TABLE %s ADD CONSTRAINT %I %s;\n', conrelid::regclass, conname,
             pg_get_constraintdef(k.oid)), '') AS adds
-    FROM rel JOIN pg_constraint k ON k.contype = 'f' AND k.confrelid = rel.oid AND k.conparentid = 0
+    FROM rel JOIN pg_constraint k ON k.contype = 'f' AND k.conparentid = 0
+    WHERE k.confrelid IN (SELECT rel.oid UNION ALL SELECT relid::oid FROM pg_partition_ancestors(rel.oid))
 )
 SELECT CASE relkind WHEN 'm' THEN 'SELECT 0' ELSE format('SELECT count(ROW(%s)::text) FROM ONLY %s', written, name) END,
     format('SELECT count(ROW(%s)::text) FROM ONLY %s', keys, name),

@@ -1,19 +1,42 @@
 -- The rules that rows must obey. The columns are the fields of `Rule`.
-WITH rel AS (
+WITH RECURSIVE rel AS (
     SELECT oid, relkind, relowner, oid::regclass::text AS name,
         CASE relkind WHEN 'r' THEN 'ONLY ' ELSE '' END || oid::regclass::text AS source
     FROM pg_class WHERE relkind IN ('r', 'p') AND oid >= 16384 AND relpersistence <> 't'
 ), col AS (
     SELECT rel.oid, rel.relkind, rel.name, rel.source, a.attnum, a.attname, a.attnotnull, a.attgenerated, a.atttypid,
-        a.atttypmod, format_type(a.atttypid, a.atttypmod) AS type
+        a.atttypmod, a.attcollation, format_type(a.atttypid, a.atttypmod) AS type
     FROM rel JOIN pg_attribute a ON a.attrelid = rel.oid AND a.attnum > 0 AND NOT a.attisdropped
 ), index_part AS (
     SELECT i.indexrelid, n, format('(%s)', pg_get_indexdef(i.indexrelid, n, false))
         || coalesce(' COLLATE ' || nullif(nullif(i.indcollation[n - 1], 0), 100)::regcollation::text, '') AS expr
-    FROM rel JOIN pg_index i ON i.indrelid = rel.oid AND (i.indisunique OR i.indisexclusion) AND i.indisvalid,
-        generate_series(1, i.indnkeyatts::int) n
+    FROM rel JOIN pg_index i ON i.indrelid = rel.oid AND (i.indisunique OR i.indisexclusion) AND i.indisvalid
+        JOIN pg_class c ON c.oid = i.indexrelid, generate_series(1, i.indnkeyatts::int) n
+    -- An index that reads settings has its own, so this session would compute other keys.
+    WHERE (rel.name, c.relname::text) NOT IN (SELECT s.relation, s.name FROM meridian.stored_expressions() s WHERE s.kind = 'index')
 ), op AS (
-    SELECT oid, format('OPERATOR(%s.%s)', oprnamespace::regnamespace, oprname) AS name FROM pg_operator
+    SELECT o.oid, format('OPERATOR(%s.%s)', oprnamespace::regnamespace, oprname) AS name,
+        CASE WHEN t.typtype <> 'p' THEN t.oid END AS right_type
+    FROM pg_operator o JOIN pg_type t ON t.oid = oprright
+), nested (whole, part) AS (
+    -- Each user's type, with itself and all types that its values contain.
+    SELECT oid, oid FROM pg_type WHERE oid >= 16384 AND (typtype = 'd' OR typcategory = 'A')
+    UNION
+    SELECT whole, next.part FROM nested JOIN (
+        SELECT oid, coalesce(nullif(typbasetype, 0), typelem) FROM pg_type WHERE oid >= 16384
+        UNION ALL SELECT t.oid, atttypid FROM pg_type t JOIN pg_attribute ON attrelid = typrelid WHERE atttypid >= 16384
+    ) next (oid, part) ON next.oid = nested.part AND next.part >= 16384
+), changeable AS (
+    -- Checks that may read the clock, the session or other rows. A sound row can fail them later.
+    SELECT k.oid, contypid
+    FROM pg_constraint k, pg_get_constraintdef(k.oid) def
+    WHERE contype = 'c' AND k.oid >= 16384 AND (def ~ '\m(CURRENT_|LOCALTIME|SESSION_USER|SYSTEM_USER|USER\M|with time zone)'
+        OR 'timestamptz'::regtype IN (SELECT typbasetype FROM pg_type WHERE oid = contypid UNION ALL
+            SELECT coalesce(nullif(typbasetype, 0), t.oid) FROM col JOIN pg_type t ON t.oid = atttypid
+            WHERE col.oid = conrelid AND attnum = ANY (conkey))
+        OR EXISTS (SELECT FROM regexp_matches(def, '("(?:[^"]|"")+"|[\w$]+)\(', 'g') called
+            JOIN pg_proc p ON quote_ident(proname) = called[1] GROUP BY proname
+            HAVING bool_and(provolatile <> 'i') OR bool_or(provolatile <> 'i' AND p.oid >= 16384)))
 ), rule (oid, parent, scope, what, condition, mend) AS (
     -- The planner answers IS NULL from the definition.
     SELECT col.oid, 0::oid, 'row', format('have NULL in the NOT NULL column %I', attname),
@@ -29,11 +52,11 @@ WITH rel AS (
                 THEN format('pg_catalog.char_length(%I) > %s', attname, atttypmod - 4)
             WHEN atttypid = 'numeric'::regtype THEN format('pg_catalog.abs(%I) >= 1e%s AND %1$I <> ''NaN''', attname,
                 ((atttypmod - 4) >> 16) - ((((atttypmod - 4) & 2047) # 1024) - 1024))
-            ELSE format('NOT pg_catalog.pg_input_is_valid(%I::text, %L)', attname, type) END, NULL
+            ELSE format('NOT pg_catalog.pg_input_is_valid(%I::text, %L)', attname, type) END,
+        CASE WHEN t.oid IN (SELECT whole FROM nested JOIN changeable ON contypid = part) THEN '' END
     FROM col JOIN pg_type t ON t.oid = atttypid LEFT JOIN pg_type e ON e.oid = t.typelem
     WHERE relkind = 'r' AND (t.typtype = 'd' OR e.typtype = 'd' OR atttypmod >= 0 AND t.typcategory IN ('S', 'N', 'V', 'A'))
-        AND NOT EXISTS (SELECT FROM pg_constraint k WHERE NOT k.convalidated AND k.contypid <> 0
-            AND k.contypid IN (t.oid, t.typbasetype, e.oid))
+        AND t.oid NOT IN (SELECT whole FROM nested JOIN pg_constraint ON contypid = part AND NOT convalidated)
     UNION ALL
     SELECT oid, 0, 'row', format('have more digits in %I than %s allows', attname, type), condition,
         format('UPDATE %s SET %I = %s WHERE %s;', source, attname, rounded, condition)
@@ -50,7 +73,7 @@ WITH rel AS (
         SELECT s.relation, s.name FROM meridian.stored_expressions() s WHERE s.kind = 'column')
     UNION ALL
     SELECT rel.oid, 0, 'row', format('violate the check %I', k.conname),
-        format('(%s) IS FALSE', pg_get_expr(k.conbin, k.conrelid)), NULL
+        format('(%s) IS FALSE', pg_get_expr(k.conbin, k.conrelid)), CASE WHEN k.oid IN (SELECT oid FROM changeable) THEN '' END
     FROM rel JOIN pg_constraint k ON k.conrelid = rel.oid AND k.contype = 'c' AND k.convalidated
     -- A partition may lack its parent's check.
     WHERE relkind = 'r' OR EXISTS (SELECT FROM pg_inherits h WHERE h.inhparent = rel.oid
@@ -90,22 +113,27 @@ WITH rel AS (
         JOIN (SELECT indexrelid, string_agg(expr, ', ' ORDER BY n) AS keys FROM index_part GROUP BY 1) p USING (indexrelid)
     UNION ALL
     -- Places are compared as texts, so that the planner joins by the constraint's equalities.
-    SELECT rel.oid, 0, 'table', format('conflict with another row under the exclusion constraint %I', k.conname),
+    SELECT rel.oid, 0, CASE WHEN k.condeferrable THEN 'table' ELSE 'index' END,
+        format('conflict with another row under the exclusion constraint %I', k.conname),
         format('ctid IN (SELECT b.ctid FROM (%s) a JOIN (%1$s) b ON %s AND a.ctid::text < b.ctid::text)',
             format('SELECT ctid, %s FROM %s WHERE %s', string_agg(format('%s AS k%s', p.expr, n), ', ' ORDER BY n), source,
                 coalesce(min(pg_get_expr(i.indpred, i.indrelid)), 'true')),
             string_agg(format('a.k%s %s b.k%1$s', n, op.name), ' AND ' ORDER BY n)), NULL
-    FROM rel JOIN pg_constraint k ON k.conrelid = rel.oid AND k.condeferrable AND k.conexclop IS NOT NULL
+    FROM rel JOIN pg_constraint k ON k.conrelid = rel.oid AND k.conexclop IS NOT NULL
         JOIN pg_index i ON i.indexrelid = k.conindid JOIN index_part p ON p.indexrelid = k.conindid
         JOIN op ON op.oid = k.conexclop[n]
     WHERE relkind = 'r'
-    GROUP BY rel.oid, source, k.conname
+    GROUP BY rel.oid, source, k.conname, k.condeferrable
     UNION ALL
     SELECT rel.oid, parent.oid, 'reference', format('have no parent in %s under the foreign key %I', parent.name, k.conname),
         format('pg_catalog.num_nulls(%s) = 0 AND NOT EXISTS (SELECT FROM %s "its parent" WHERE %s)',
             string_agg(quote_ident(own.attname), ', ' ORDER BY n), parent.source,
-            string_agg(format('"its parent".%I %s %s.%I', its.attname, op.name, rel.name, own.attname), ' AND ' ORDER BY n)),
-        NULL
+            -- The key compares by its operator's type and its parent's collation.
+            string_agg(format('"its parent".%I %s %s.%I%s%s', its.attname, op.name, rel.name, own.attname,
+                '::' || format_type(nullif(op.right_type, own.atttypid), -1),
+                ' COLLATE ' || nullif(nullif(its.attcollation, own.attcollation), 0)::regcollation::text), ' AND ' ORDER BY n)),
+        -- A `timestamptz` equals another kind of time only in some zones.
+        CASE WHEN bool_or((own.atttypid = 'timestamptz'::regtype) <> (its.atttypid = 'timestamptz'::regtype)) THEN '' END
     FROM rel JOIN pg_constraint k ON k.conrelid = rel.oid AND k.contype = 'f' AND k.convalidated AND k.conparentid = 0
         JOIN rel parent ON parent.oid = k.confrelid CROSS JOIN generate_subscripts(k.conkey, 1) n
         JOIN col own ON own.oid = rel.oid AND own.attnum = k.conkey[n]
