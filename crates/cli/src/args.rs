@@ -527,7 +527,8 @@ pub(crate) struct DecommissionArgs {
     #[command(flatten)]
     pub(crate) target: HostArgs,
     /// Which node; the one at --host where it is not said.
-    #[arg(long)]
+    // A request names the node at the host by 0.
+    #[arg(long, value_parser = clap::value_parser!(u32).range(1..))]
     pub(crate) node: Option<u32>,
     /// Do not ask, even if the node is away and may have tentative writes.
     #[arg(long)]
@@ -766,6 +767,13 @@ mod tests {
         assert_eq!(parse_signed_span("-3s"), Ok(-3_000_000_000));
         assert!(parse_span("5").is_err());
         assert!(parse_span("x ms").is_err());
+    }
+
+    #[test]
+    fn there_is_no_node_0_to_decommission() {
+        let line = |node| ["meridian", "node", "decommission", "--host", "one", "--node", node];
+        assert!(Cli::try_parse_from(line("0")).is_err());
+        assert!(Cli::try_parse_from(line("1")).is_ok());
     }
 
     #[test]
