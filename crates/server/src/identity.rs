@@ -371,7 +371,7 @@ impl Folder {
     }
 
     /// Remembers who this node is, and with it the plan of a cluster that it is among the first nodes of. The identity never
-    /// changes once written.
+    /// changes once written. The plan of another cluster is dropped.
     ///
     /// # Panics
     /// When the folder has another identity: a node that changed its id would vote twice.
@@ -386,6 +386,8 @@ impl Folder {
         batch.put(Family::Node, NODE_IDENTITY, record);
         if let Some(plan) = plan {
             batch.put(Family::Node, NODE_PLAN, encode_plan(&plan));
+        } else if self.plan()?.is_some_and(|lost| lost.cluster != identity.cluster) {
+            batch.delete(Family::Node, NODE_PLAN);
         }
         self.write_batch(batch)
     }

@@ -1,10 +1,13 @@
 //! `meridian init`: one node gathers the nodes of its `--join` list, and gives each its id and its first replicas.
+//!
+//! Scripts run `init` at several nodes at once, and each of those makes a plan. One node, the [`chooser`], takes on the
+//! first plan that it makes or hears of. No other node is told of a plan before that, so all join the same cluster.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use meridian_rpc::admin::{AdminError, BootstrapRequest, InitReply, NodeAddress};
-use meridian_types::{ClusterId, Span};
+use meridian_types::{ClusterId, FolderId, Span};
 
 use super::{Admin, Membership, Running, failed};
 use crate::identity::{Identity, Plan};
@@ -24,18 +27,46 @@ impl Admin {
             Some(plan) => plan,
             None if self.cluster().is_some() => return Err(AdminError::AlreadyInitialised),
             None => {
-                let nodes = meridian_member::number(self.gather().await?);
-                let cluster = ClusterId::new(rand::random());
-                let plan = Plan { cluster, nodes, is_own: true, complete: false, created: false };
-                self.folder.set_plan(&plan).map_err(failed)?;
+                let proposed = tokio::select! {
+                    nodes = self.gather() => self.propose(nodes?)?,
+                    _ = self.member() => None,
+                };
+                let Some(plan) = proposed else { return self.follow_rival(None).await };
                 plan
             }
         };
         if !plan.complete {
-            self.carry_out(&plan).await?;
+            let told = self.carry_out(&plan).await;
+            if matches!(told, Err(AdminError::WrongCluster)) {
+                return self.follow_rival(Some(plan.cluster)).await;
+            }
+            told?;
             self.folder.advance_plan(|plan| plan.complete = true).map_err(failed)?;
         }
         Ok(InitReply { cluster: plan.cluster, nodes: plan.nodes })
+    }
+
+    /// Stores a plan for these nodes, unless this one has become a member meanwhile.
+    fn propose(&self, nodes: Vec<NodeAddress>) -> Result<Option<Plan>, AdminError> {
+        let _no_bootstrap = self.late.lock();
+        if self.cluster().is_some() {
+            return Ok(None);
+        }
+        let (cluster, nodes) = (ClusterId::new(rand::random()), meridian_member::number(nodes));
+        let plan = Plan { cluster, nodes, is_own: true, complete: false, created: false };
+        self.folder.set_plan(&plan).map_err(failed)?;
+        Ok(Some(plan))
+    }
+
+    /// Waits until another node's `init` has made this one a member, and answers with that cluster.
+    async fn follow_rival(&self, refused: Option<ClusterId>) -> Result<InitReply, AdminError> {
+        let membership = tokio::time::timeout(GATHER_TIMEOUT, self.member()).await;
+        match membership.map(|membership| membership.identity.cluster) {
+            Ok(cluster) if Some(cluster) != refused => {
+                Ok(InitReply { cluster, nodes: self.peers.addresses() })
+            }
+            _ => Err(AdminError::WrongCluster),
+        }
     }
 
     /// The nodes of the `--join` list in its order, this one among them, once all have been heard of. A name on the
@@ -129,8 +160,11 @@ impl Admin {
             };
         }
         let own = self.folder.plan().map_err(failed)?;
-        // Where two nodes were asked for `init` at the same time, one of the two clusters must win everywhere.
-        if own.as_ref().is_some_and(|own| own.cluster < request.cluster) {
+        // The chooser may have told others of its own plan already. Any other node's plan has lost.
+        if own
+            .as_ref()
+            .is_some_and(|own| own.cluster != request.cluster && chooser(own) == Some(self.folder.id))
+        {
             return Err(AdminError::WrongCluster);
         }
         let plan = match own.filter(|own| own.cluster == request.cluster) {
@@ -152,31 +186,47 @@ impl Admin {
         self.folder.advance_plan(|plan| plan.created = true).map_err(failed)
     }
 
-    /// Tells every node of a plan, itself last, so that it is no member while another one knows of nothing.
+    /// Tells every node of a plan that has not left: the chooser first, and itself last, so that it is no member while
+    /// another one knows of nothing.
     async fn carry_out(&self, plan: &Plan) -> Result<(), AdminError> {
         let requests = meridian_member::requests(plan.cluster, &plan.nodes);
-        let (mine, others): (Vec<_>, Vec<_>) = plan.nodes.iter().partition(|n| n.folder == self.folder.id);
-        let tell = others.into_iter().map(|node| {
-            let request = requests[&node.node].clone();
-            async move {
-                let told = match self.peers.client(&node.address, GATHER_TIMEOUT) {
-                    Ok(client) => client.bootstrap(request).await,
-                    Err(error) => Err(error),
-                };
-                (node, told)
-            }
-        });
-        for (node, told) in futures::future::join_all(tell).await {
-            match told {
-                Err(AdminError::OtherFolder) => {
-                    // What it had is lost; it will join as a new node.
-                    tracing::warn!(node = node.node.get(), "node has lost its directory during init");
-                }
-                told => told?,
-            }
+        let gone = self.book.gone.lock().clone();
+        let mut others = plan.nodes.clone();
+        others.retain(|node| node.folder != self.folder.id && !gone.contains(&node.node));
+        if let Some(at) = others.iter().position(|node| Some(node.folder) == chooser(plan)) {
+            let node = others.remove(at);
+            self.tell(&node.address, requests[&node.node].clone()).await?;
         }
-        mine.into_iter().try_for_each(|me| self.take_bootstrap(requests[&me.node].clone()))
+        let mut telling = Vec::new();
+        for node in &others {
+            telling.push(self.tell(&node.address, requests[&node.node].clone()));
+        }
+        for told in futures::future::join_all(telling).await {
+            told?;
+        }
+        match plan.nodes.iter().find(|node| node.folder == self.folder.id) {
+            Some(me) => self.take_bootstrap(requests[&me.node].clone()),
+            None => Ok(()),
+        }
     }
+
+    async fn tell(&self, address: &str, request: BootstrapRequest) -> Result<(), AdminError> {
+        let node = request.node;
+        let client = self.peers.client(address, GATHER_TIMEOUT)?;
+        match client.bootstrap(request).await {
+            Err(AdminError::OtherFolder) => {
+                // What it had is lost; it will join as a new node.
+                tracing::warn!(node = node.get(), "node has lost its directory during init");
+                Ok(())
+            }
+            told => told,
+        }
+    }
+}
+
+/// The folder of the node that chooses among rival plans. It does not depend on the order of `--join`.
+fn chooser(plan: &Plan) -> Option<FolderId> {
+    plan.nodes.iter().map(|node| node.folder).min()
 }
 
 /// The plan that a node learns of by being told.

@@ -192,6 +192,33 @@ async fn init_is_repeated_with_the_same_cluster() {
     assert_eq!(folder.identity().unwrap().unwrap().cluster, alone.cluster);
 }
 
+/// Of two nodes with rival plans, the one with the lesser folder keeps its own, whatever the clusters' ids are.
+#[tokio::test]
+async fn only_the_chooser_keeps_its_plan_against_a_rival() {
+    for (other, own, is_kept) in [(u128::MAX, 9, true), (1, 5, false)] {
+        let scratch = Scratch::new(&format!("rivals-{own}"));
+        let (folder, admin) = scratch.start(address(1), Vec::new());
+        let other = NodeAddress { folder: FolderId::new(other), ..address(2) };
+        let nodes = meridian_member::number(vec![admin.me(), other]);
+        let (cluster, rival) = (ClusterId::new(own), ClusterId::new(7));
+        let plan = Plan { cluster, nodes: nodes.clone(), is_own: true, complete: false, created: false };
+        folder.set_plan(&plan).unwrap();
+
+        admin.admitted(Identity { cluster: rival, node: NodeId::new(1) }, nodes);
+        assert_eq!(admin.cluster(), (!is_kept).then_some(rival));
+        assert_eq!(folder.plan().unwrap(), is_kept.then_some(plan));
+    }
+}
+
+#[tokio::test]
+async fn a_repeated_init_passes_over_nodes_that_have_left() {
+    let scratch = Scratch::new("init-after-departures");
+    let (folder, admin) = scratch.start(address(3), Vec::new());
+    admin.take_bootstrap(request_for(&folder)).unwrap();
+    admin.forget(BTreeSet::from([NodeId::new(1), NodeId::new(2)]));
+    assert_eq!(admin.init().await.unwrap().cluster, ClusterId::new(7));
+}
+
 /// I-3: an id belongs to a folder, not to an address.
 #[tokio::test]
 async fn a_node_that_lost_its_folder_is_not_given_its_old_id() {
