@@ -58,18 +58,12 @@ fn main() -> ExitCode {
         meridian_server::limit_memory((megabytes as usize) << 20);
     }
     meridian_server::choose_page_size();
-    let prints = matches!(
-        cli.command,
-        Command::Status(_)
-            | Command::Node(_)
-            | Command::Standby(_)
-            | Command::Init(_)
-            | Command::Upgrade(UpgradeCommand::Damage(_))
-            | Command::Completion(_)
-            | Command::Man(_)
-            | Command::Version
-    );
-    if prints {
+    let serves = match &cli.command {
+        Command::Demo(args) => args.command.is_none(),
+        Command::Start(_) | Command::TimeMaster(_) => true,
+        _ => false,
+    };
+    if !serves {
         meridian_kernel::end_with_the_reader();
     }
     let command = match cli.command {

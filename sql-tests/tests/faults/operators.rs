@@ -40,6 +40,16 @@ async fn a_demo_refuses_fewer_nodes_than_its_data_has() {
     .await;
 }
 
+#[test]
+fn a_command_ends_in_silence_when_its_reader_has_left() {
+    for args in [&["version"][..], &["check", "/dev/null"][..]] {
+        let (reader, writer) = std::io::pipe().unwrap();
+        drop(reader);
+        let out = Command::new(meridian_binary()).args(args).stdout(writer).output().unwrap();
+        assert_eq!(String::from_utf8_lossy(&out.stderr), "", "{args:?}");
+    }
+}
+
 /// What a psql user types first.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn psql_backslash_commands() {
