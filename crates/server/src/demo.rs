@@ -58,6 +58,7 @@ pub fn demo(options: DemoOptions, runtimes: &Runtimes) -> BoxFuture<'_, Result<(
         let result = run(&options, scratch.as_ref().or(options.data.as_ref()), runtimes, stop).await;
         if let Some(scratch) = scratch
             && let Err(error) = std::fs::remove_dir_all(&scratch)
+            && error.kind() != std::io::ErrorKind::NotFound
         {
             tracing::warn!(%error, folder = %scratch.display(), "cannot remove the demo's data");
         }
@@ -65,8 +66,9 @@ pub fn demo(options: DemoOptions, runtimes: &Runtimes) -> BoxFuture<'_, Result<(
     })
 }
 
+/// Process ids repeat, above all in containers. With one alone, a demo would open and then delete another one's data.
 fn scratch_folder() -> PathBuf {
-    std::env::temp_dir().join(format!("meridian-demo-{}", std::process::id()))
+    std::env::temp_dir().join(format!("meridian-demo-{}-{:016x}", std::process::id(), rand::random::<u64>()))
 }
 
 /// The folder and the ports of one cluster.
