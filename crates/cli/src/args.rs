@@ -293,13 +293,13 @@ pub(crate) struct StartArgs {
     #[arg(long, env = "MERIDIAN_FOLLOW_CLOCK_JUMPS")]
     follow_clock_jumps: bool,
     /// Directory of ca.crt, node.crt and node.key: everything is encrypted, and clients need a certificate or a password.
-    #[arg(long, env = "MERIDIAN_CERTS", conflicts_with = "insecure")]
+    #[arg(long, env = "MERIDIAN_CERTS")]
     certs: Option<PathBuf>,
     /// No TLS, any password.
     #[arg(long, env = "MERIDIAN_INSECURE")]
     insecure: bool,
     /// With `--certs`: SQL clients without TLS may log in by a role's password. Their statements travel in clear text.
-    #[arg(long, env = "MERIDIAN_ALLOW_UNENCRYPTED", conflicts_with = "insecure")]
+    #[arg(long, env = "MERIDIAN_ALLOW_UNENCRYPTED")]
     allow_unencrypted: bool,
     /// A file of rules, as in PostgreSQL's pg_hba.conf, for which users may connect from where, and how they show who they
     /// are. It is read again when it changes, and at SIGHUP.
@@ -337,6 +337,11 @@ impl TryFrom<StartArgs> for StartOptions {
     fn try_from(args: StartArgs) -> Result<Self, ServerError> {
         if args.certs.is_none() && !args.insecure {
             let detail = "a node needs --certs DIR, or --insecure on a trusted network";
+            return Err(ServerError::Usage { detail: detail.into() });
+        }
+        // To clap, a switch whose variable says `false` is present, and would conflict.
+        if args.insecure && (args.certs.is_some() || args.allow_unencrypted) {
+            let detail = "--insecure cannot be used with --certs or --allow-unencrypted";
             return Err(ServerError::Usage { detail: detail.into() });
         }
         if args.clock.is_none() && args.clock_error.is_some() {
@@ -774,6 +779,19 @@ mod tests {
         let line = |node| ["meridian", "node", "decommission", "--host", "one", "--node", node];
         assert!(Cli::try_parse_from(line("0")).is_err());
         assert!(Cli::try_parse_from(line("1")).is_ok());
+    }
+
+    #[test]
+    fn insecure_excludes_the_flags_of_tls() {
+        let is_accepted = |flags: &str| {
+            let line = format!("meridian start --data d --join one {flags}");
+            let Command::Start(args) = Cli::try_parse_from(line.split(' ')).unwrap().command else {
+                panic!("it is another command");
+            };
+            StartOptions::try_from(args).is_ok()
+        };
+        assert!(is_accepted("--insecure") && is_accepted("--certs c --allow-unencrypted"));
+        assert!(!is_accepted("--insecure --certs c") && !is_accepted("--insecure --allow-unencrypted"));
     }
 
     #[test]

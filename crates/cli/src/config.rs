@@ -62,10 +62,10 @@ fn expand_with(
         Ok(table) => table,
         Err(error) => return Err(ConfigError::Malformed { path, error: placed(&text, &error) }),
     };
-    let is_given = |flag: &str| {
-        let name = format!("MERIDIAN_{}", flag.to_uppercase().replace('-', "_"));
-        variable(&name).is_some() || has_flag(&args, flag)
-    };
+    let variable_of = |flag: &str| variable(&format!("MERIDIAN_{}", flag.to_uppercase().replace('-', "_")));
+    let is_given = |flag: &str| variable_of(flag).is_some() || has_flag(&args, flag);
+    let is_chosen =
+        |flag: &str| variable_of(flag).is_some_and(|value| value != "false") || has_flag(&args, flag);
     let mut flags = Vec::new();
     for (key, value) in table {
         let flag = key.replace('_', "-");
@@ -74,7 +74,7 @@ fn expand_with(
             f if f == *b => Some(*a),
             _ => None,
         });
-        if is_given(&flag) || rival.is_some_and(is_given) {
+        if is_given(&flag) || rival.is_some_and(is_chosen) {
             continue;
         }
         if !value.is_bool() && is_switch(&flag) {
@@ -169,6 +169,7 @@ mod tests {
         let args = line.split(' ').map(|a| a.replace("FILE", &path.display().to_string()).into()).collect();
         let variable = |name: &str| match name {
             "MERIDIAN_CONFIG" => Some(path.clone().into_os_string()),
+            name if variables.iter().any(|v| v.strip_suffix("=false") == Some(name)) => Some("false".into()),
             name => variables.contains(&name).then(OsString::new),
         };
         let expanded = expand_with(args, variable).unwrap();
@@ -206,6 +207,13 @@ mod tests {
         let file = "pg = 'b'\njoin = ['b', 'c']\nproxy_from = ['10.0.0.0/8']\ncores = 3";
         let line = "meridian --cores 1 start --pg a --join a --proxy-from=10.0.0.1";
         assert_eq!(expanded(line, file, &[]), line);
+    }
+
+    #[test]
+    fn a_switch_that_is_off_leaves_its_rival() {
+        let off = ["MERIDIAN_INSECURE=false"];
+        assert_eq!(expanded("meridian start", "certs = 'x'", &off), "meridian start --certs x");
+        assert_eq!(expanded("meridian start", "insecure = true", &off), "meridian start");
     }
 
     #[test]
