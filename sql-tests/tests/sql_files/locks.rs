@@ -69,6 +69,22 @@ async fn a_transaction_that_has_only_read_takes_no_lock_from_another() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_queue_of_an_advisory_lock_blocks_as_its_holder_does() {
+    let (cluster, admin) = cluster("advisory-queue").await;
+    let (holder, holder_pid) = session(&cluster, 0).await;
+    let (writer, writer_pid) = session(&cluster, 1).await;
+    let (reader, reader_pid) = session(&cluster, 2).await;
+    holder.batch_execute("SELECT pg_advisory_lock_shared(1)").await.unwrap();
+    let first = send(&writer, "SELECT pg_advisory_xact_lock(1)");
+    waits_for(&admin, writer_pid, holder_pid).await;
+    let second = send(&reader, "SELECT pg_advisory_xact_lock_shared(1)");
+    waits_for(&admin, reader_pid, writer_pid).await;
+    holder.batch_execute("SELECT pg_advisory_unlock_shared(1)").await.unwrap();
+    first.await.unwrap().unwrap();
+    second.await.unwrap().unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_lock_that_was_lost_is_a_conflict_also_after_nowait() {
     let (cluster, _) = cluster("lost-lock").await;
     let ((older, _), (younger, _)) = (session(&cluster, 1).await, session(&cluster, 1).await);

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
-use meridian_catalog::advisory::{AdvisoryLock, LockOwner, decode_lease};
+use meridian_catalog::advisory::{AdvisoryLock, LockOwner, LockRequest, decode_lease};
 use meridian_datum::{Datum, Result, SqlError, SqlState};
 use meridian_introspection::{AdvisoryAction, AdvisoryCall};
 use meridian_keys::{AdvisoryId, AdvisoryKey, DescriptorId, SystemKey};
@@ -55,10 +55,12 @@ async fn scan(stmt: &Statement, txn: &dyn KvTxn, span: Span) -> Result<Vec<(Key,
 
 /// A session has an advisory lock, or waits for it.
 pub(super) struct Advisory {
-    pub(super) key: AdvisoryKey,
+    key: AdvisoryKey,
     pub(super) pid: i32,
-    pub(super) is_exclusive: bool,
+    is_exclusive: bool,
     pub(super) is_granted: bool,
+    /// The pids of the sessions that it waits for: holders, and those before it in the queue.
+    pub(super) blockers: Vec<i32>,
     owner: LockOwner,
 }
 
@@ -91,21 +93,24 @@ pub(super) async fn requests(stmt: &Statement) -> Result<Vec<Advisory>> {
     let is_alive = |(key, lease): &(Key, Bytes)| (decode_lease(lease) >= now).then(|| key.clone());
     let holders = scan(stmt, &*txn, SystemKey::lock_holders()).await?;
     let alive: BTreeSet<_> = holders.iter().filter_map(is_alive).collect();
+    let has_lease = |request: &LockRequest| {
+        let holder = request.owner.holder;
+        alive.contains(&SystemKey::LockHolder { node: holder.node, start: holder.start }.encode())
+    };
     let mut out = Vec::new();
     for (key, row) in scan(stmt, &*txn, SystemKey::advisory_locks()).await? {
         let Ok(SystemKey::AdvisoryLock(key)) = SystemKey::decode(key.as_bytes()) else { continue };
         let lock = AdvisoryLock::decode(Some(&row)).map_err(|e| SqlError::internal(e.to_string()))?;
-        for r in lock.requests() {
-            let holder = r.owner.holder;
-            if alive.contains(&SystemKey::LockHolder { node: holder.node, start: holder.start }.encode()) {
-                out.push(Advisory {
-                    key,
-                    pid: r.pid,
-                    is_exclusive: r.is_exclusive,
-                    is_granted: r.is_granted,
-                    owner: r.owner,
-                });
-            }
+        for r in lock.requests().iter().filter(|r| has_lease(r)) {
+            let blockers = lock.blockers(r).into_iter().filter(has_lease).map(|other| other.pid).collect();
+            out.push(Advisory {
+                key,
+                pid: r.pid,
+                is_exclusive: r.is_exclusive,
+                is_granted: r.is_granted,
+                blockers,
+                owner: r.owner,
+            });
         }
     }
     Ok(out)

@@ -59,15 +59,7 @@ impl Locks {
         let holders = session.txn.as_deref().map(|txn| self.in_the_way_of(txn)).unwrap_or_default();
         let of_rows = all.iter().filter(|s| s.txn.as_deref().is_some_and(|txn| holders.contains(txn)));
         let waits = self.advisory.iter().filter(|lock| !lock.is_granted && lock.pid == session.pid);
-        let of_advisory = waits.flat_map(|wanted| {
-            let in_the_way = |held: &&Advisory| {
-                held.is_granted
-                    && held.key == wanted.key
-                    && held.pid != wanted.pid
-                    && (held.is_exclusive || wanted.is_exclusive)
-            };
-            self.advisory.iter().filter(in_the_way).map(|held| held.pid)
-        });
+        let of_advisory = waits.flat_map(|wanted| wanted.blockers.iter().copied());
         // As in PostgreSQL, 0 stands for a prepared transaction.
         let of_prepared = self.prepared.iter().any(|txn| holders.contains(txn.as_str())).then_some(0);
         of_rows
