@@ -36,10 +36,10 @@ pub(crate) fn same_form(a: &Expr, b: &Expr) -> bool {
     alike(a, b, Also::VolatileCalls)
 }
 
-/// Whether two expressions in the clauses of one SELECT are written alike, subqueries included. GROUP BY and ORDER BY find
-/// items of the select list so.
+/// Whether two expressions in the clauses of one SELECT are written alike, volatile calls and subqueries included.
+/// GROUP BY and ORDER BY find items of the select list so.
 pub(crate) fn same_item(a: &Expr, b: &Expr) -> bool {
-    alike(a, b, Also::Subqueries)
+    alike(a, b, Also::VolatileCallsAndSubqueries)
 }
 
 /// `true` if `new` has the value of `old` wherever that had one. Both are bound from one text, `new` with wider columns.
@@ -98,7 +98,7 @@ fn alike_but_for_width(a: &Expr, b: &Expr) -> Option<bool> {
 enum Also {
     Nothing,
     VolatileCalls,
-    Subqueries,
+    VolatileCallsAndSubqueries,
     WiderTypes,
 }
 
@@ -109,7 +109,7 @@ fn alike(a: &Expr, b: &Expr, also: Also) -> bool {
     if widens && let Some(is_alike) = alike_but_for_width(a, b) {
         return is_alike;
     }
-    let volatile = also == Also::VolatileCalls;
+    let volatile = matches!(also, Also::VolatileCalls | Also::VolatileCallsAndSubqueries);
     let same_expr = |a: &Expr, b: &Expr| alike(a, b, also);
     let list = |x: &[Expr], y: &[Expr]| x.len() == y.len() && x.iter().zip(y).all(|(p, q)| same_expr(p, q));
     match (a, b) {
@@ -179,7 +179,7 @@ fn alike(a: &Expr, b: &Expr, also: Also) -> bool {
         (E::Subscript { array: a, subscripts: s, .. }, E::Subscript { array: b, subscripts: t, .. }) => {
             same_expr(a, b) && list(s, t)
         }
-        (E::Unplanned(x), E::Unplanned(y)) if also == Also::Subqueries => {
+        (E::Unplanned(x), E::Unplanned(y)) if also == Also::VolatileCallsAndSubqueries => {
             x.written.is_some() && (x.kind, &x.written) == (y.kind, &y.written) && list(&x.left, &y.left)
         }
         _ => false,

@@ -191,11 +191,14 @@ impl Binder<'_> {
             let e = self.sorted_by(key, e)?;
             let (descending, nulls_first) = super::order::direction(&key.options);
             let column = order_args.len();
-            let argument = written.iter().position(|a| same_expr(a, &e)).and_then(|at| compared.get(at));
+            let argument = written.iter().position(|a| same_form(a, &e)).and_then(|at| compared.get(at));
+            if argument.is_some() {
+                self.check_repeated_key(&e, at)?;
+            }
             order_args.push(argument.cloned().unwrap_or(e));
             order_by.push(SortKey { column, descending, nulls_first });
         }
-        if call.distinct && !order_args.iter().all(|o| compared.iter().any(|a| same_expr(a, o))) {
+        if call.distinct && !order_args.iter().all(|o| compared.iter().any(|a| same_form(a, o))) {
             let message = "in an aggregate with DISTINCT, ORDER BY expressions must appear in argument list";
             return Err(SqlError::new(SqlState::INVALID_COLUMN_REFERENCE, message).at(at));
         }
@@ -234,6 +237,11 @@ impl Binder<'_> {
         own: &ColSet,
         since: usize,
     ) -> Result<Expr> {
+        for (_, key) in keys {
+            if !key.may_copy() && e.any(&mut |part| same_item(key, part)) {
+                self.check_repeated_key(key, 0)?;
+            }
+        }
         replace_keys(&mut e, keys);
         let is_ungrouped = |col: ColId| own.contains(col) && !allowed.contains(col);
         if !e.cols().iter().any(is_ungrouped) {

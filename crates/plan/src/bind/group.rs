@@ -207,7 +207,11 @@ impl Binder<'_> {
             // Different expressions may be folded to one constant. Such an item has been found by its syntax.
             let is_computed = expr.as_const().is_some() && !is_plain(e);
             let is_it = |i: &Item| !is_computed && !i.is_folded() && same_item(&i.named.expr, &expr);
+            let is_named = item.is_some();
             let item = item.or_else(|| items.iter().position(is_it));
+            if item.is_some() && !is_named {
+                self.check_repeated_key(&expr, position(e))?;
+            }
             let known = keys.iter().position(|k| match item {
                 Some(_) => k.item == item,
                 None => k.item.is_none() && same_item(&k.expr, &expr),

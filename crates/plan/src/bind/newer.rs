@@ -57,6 +57,14 @@ impl Binder<'_> {
         Ok(())
     }
 
+    /// Refuses to store a volatile key that must match another expression. Nodes of version 5 tell the two apart.
+    pub(super) fn check_repeated_key(&self, key: &Expr, at: u32) -> Result<()> {
+        if key.may_copy() {
+            return Ok(());
+        }
+        self.check_stored_call("a repeated volatile expression in GROUP BY, ORDER BY or DISTINCT ON", at)
+    }
+
     /// Refuses a function that older nodes lack.
     pub(super) fn check_newer_function(&self, name: &str, args: &[DataType]) -> Result<()> {
         match self.resolver.has_older_nodes() && (is_newer_than_15(name, args) || is_xml_function(name)) {

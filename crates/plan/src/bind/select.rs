@@ -436,7 +436,7 @@ impl Binder<'_> {
             let mut found: Option<usize> = None;
             for (at, item) in items.iter().enumerate().filter(|(_, item)| item.named.name == name) {
                 if let Some(f) = found
-                    && !same_expr(&items[f].named.expr, &item.named.expr)
+                    && !same_item(&items[f].named.expr, &item.named.expr)
                 {
                     let message = format!("{clause} \"{name}\" is ambiguous");
                     return Err(SqlError::new(SqlState::AMBIGUOUS_COLUMN, message).at(pos(i.span)));
@@ -567,6 +567,9 @@ impl Binder<'_> {
         };
         let mut keys: Vec<Order> = Vec::with_capacity(sort.len());
         for s in sort {
+            if is_distinct && let OutputKey::Own(e) = &s.key {
+                self.check_repeated_key(e, s.position)?;
+            }
             let before = exprs.len();
             let col = key_col(self, &mut exprs, s.key);
             if is_distinct && exprs.len() > before {
@@ -580,6 +583,11 @@ impl Binder<'_> {
         }
         let mut on_cols = None;
         if let Some(on) = distinct_on {
+            for key in &on {
+                if let (OutputKey::Own(e), false) = (key, keys.is_empty()) {
+                    self.check_repeated_key(e, 0)?;
+                }
+            }
             let cols: Vec<ColId> = on.into_iter().map(|k| key_col(self, &mut exprs, k)).collect();
             let set: HashSet<ColId> = cols.iter().copied().collect();
             let prefix = keys.iter().take_while(|k| set.contains(&k.col)).count();
