@@ -139,9 +139,16 @@ impl Framed<'_> {
         let (ctx, folding) = (self.ctx, moving.unwrap_or(folding));
         let mut state = Folded::new(folding);
         let mut fed = self.p.rows.start..self.p.rows.start;
+        let mut last: Option<([Range<usize>; 3], Datum)> = None;
         for row in self.p.rows.clone() {
             ctx.stmt.checkpoint().await?;
-            let mut pieces = self.frame.pieces(self.p, row);
+            let frame = self.frame.pieces(self.p, row);
+            // A final function may look at all rows again, as that of a median does.
+            if let Some((_, value)) = last.as_ref().filter(|(before, _)| *before == frame) {
+                out.push_ref(value);
+                continue;
+            }
+            let mut pieces = frame.clone();
             let rows = pieces[0].clone();
             let mut goes_on =
                 !self.excludes() && (fed.start..=fed.end).contains(&rows.start) && rows.end >= fed.end;
@@ -158,7 +165,9 @@ impl Framed<'_> {
                 state.step(ctx, folding, self.args, fresh).await?;
             }
             fed = rows;
-            out.push(state.finish(ctx, folding).await?);
+            let value = state.finish(ctx, folding).await?;
+            out.push_ref(&value);
+            last = Some((frame, value));
         }
         Ok(())
     }
