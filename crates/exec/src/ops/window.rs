@@ -1,7 +1,7 @@
 //! Window functions. The input is sorted by partition and order.
 //!
-//! As many partitions are held and computed together as fit into memory. One that does not fit is written down
-//! ([`large`]), unless some function needs any of its rows at any time.
+//! As many partitions are held as fit into memory. They are computed together, or a few at a time if results may be
+//! wide. One that does not fit is written down ([`large`]), unless some function needs any of its rows at any time.
 
 mod aggregates;
 mod large;
@@ -15,7 +15,7 @@ use meridian_plan::physical::{
 };
 
 use super::filter::{passing, project};
-use super::{BoxOperator, Next, Operator, Pieces, build};
+use super::{BoxOperator, Next, Operator, Pieces, build, rows_like};
 use crate::context::Ctx;
 use crate::memory::Share;
 use crate::spill::Spent;
@@ -31,6 +31,10 @@ pub(super) struct WindowOp<'a> {
     /// Rows whose functions are not computed yet; the first one begins a partition.
     held: Option<Batch>,
     share: Share,
+    /// Whole partitions that come before `held`, and their first row that is not computed.
+    whole: (Batch, usize),
+    /// The partitions of so many rows are computed at a time. Where results may be wide, it follows their size.
+    rows_max: usize,
     large: Option<LargePartition<'a>>,
     out: Pieces,
     disk: u64,
@@ -48,10 +52,24 @@ impl<'a> WindowOp<'a> {
             input: None,
             held: None,
             share: ctx.stmt.memory.share(),
+            whole: Default::default(),
+            rows_max: if plan.functions.iter().any(may_be_wide) { 1 } else { usize::MAX },
             large: None,
             out: Pieces::default(),
             disk: 0,
         }
+    }
+}
+
+/// `true` if the results of a call may be far larger than its input, since each row gets a copy of other rows' values.
+fn may_be_wide(call: &WindowCall) -> bool {
+    match &call.function {
+        WindowFunction::Aggregate(function) => function.collects(),
+        WindowFunction::Fold(_) => true,
+        WindowFunction::FirstValue | WindowFunction::LastValue | WindowFunction::NthValue => {
+            matches!(Column::new(&call.ty), Column::Text(_) | Column::Char(_))
+        }
+        _ => false,
     }
 }
 
@@ -276,7 +294,7 @@ impl Frame<'_> {
 }
 
 impl<'a> WindowOp<'a> {
-    /// Takes rows in. Computes those of whole partitions when there is no memory for more.
+    /// Takes rows in. Hands whole partitions on when there is no memory for more.
     async fn take(&mut self, batch: Batch, input: &mut BoxOperator<'a>) -> Result<()> {
         let size = batch.heap_size();
         let is_full = self.share.is_full(size);
@@ -299,7 +317,7 @@ impl<'a> WindowOp<'a> {
         if begins > 0 {
             let rest = held.slice(begins..held.len());
             held.truncate(begins);
-            self.out = Pieces::of(self.run(held).await?);
+            self.whole = (held, 0);
             self.share.grow(rest.heap_size())?;
             self.held = Some(rest);
         } else if can_stream(self.plan) {
@@ -315,12 +333,30 @@ impl<'a> WindowOp<'a> {
         Ok(())
     }
 
-    /// Computes the functions of whole partitions.
-    async fn run(&self, batch: Batch) -> Result<Batch> {
-        self.run_by_owner(batch, &[]).await
+    /// Computes the functions of the next partitions of `whole`, which must have some.
+    async fn run(&mut self) -> Result<Batch> {
+        let (rows, from) = std::mem::take(&mut self.whole);
+        let last = from.saturating_add(self.rows_max).min(rows.len()) - 1;
+        let to = first_row(rows.len(), |row| {
+            row > last && !equal_on(&rows, self.plan.partition_by.iter().copied(), last, row)
+        });
+        let piece = if to - from == rows.len() {
+            rows
+        } else {
+            let piece = rows.slice(from..to);
+            if to < rows.len() {
+                self.whole = (rows, to);
+            }
+            piece
+        };
+        let out = self.run_by_owner(piece, &[]).await?;
+        if self.rows_max != usize::MAX {
+            self.rows_max = rows_like(&out).min(8 * out.len());
+        }
+        Ok(out)
     }
 
-    /// The same for the rows of several outer rows.
+    /// Computes the functions of whole partitions, which may be those of several outer rows.
     pub(super) async fn run_by_owner(&self, mut batch: Batch, owners: &[u32]) -> Result<Batch> {
         let partitions = partitions(self.plan, &batch, owners);
         let mut added = Vec::with_capacity(self.plan.functions.len());
@@ -508,6 +544,10 @@ impl Operator for WindowOp<'_> {
                     return Ok(Some(piece));
                 }
                 self.ctx.stmt.checkpoint().await?;
+                if !self.whole.0.is_empty() {
+                    self.out = Pieces::of(self.run().await?);
+                    continue;
+                }
                 if let Some(large) = &mut self.large {
                     if let Some(batch) = large.next().await? {
                         return Ok(Some(batch));
@@ -522,7 +562,7 @@ impl Operator for WindowOp<'_> {
                     continue;
                 }
                 let Some(held) = self.held.take() else { return Ok(None) };
-                self.out = Pieces::of(self.run(held).await?);
+                self.whole = (held, 0);
             }
         })
     }
