@@ -31,25 +31,44 @@ impl<'a> Constraints<'a> {
     }
 
     /// Checks rows, in their order. An error comes with the row that it is about.
+    ///
+    /// A row's first violation is its error, because one constraint may protect a later one from values that it can't
+    /// take. So rows are evaluated together only while that raises nothing and has no effects.
     pub(crate) async fn check(&self, ctx: Ctx<'_>, rows: &[TableRow]) -> Result<(), (usize, SqlError)> {
-        let results = self.evaluate_checks(ctx, rows).await.map_err(|error| {
+        let failed = |at: usize, error: SqlError| {
             let may_pass = self.checks.iter().any(|check| is_unfinished(self.table, &check.name));
-            (0, if may_pass { misfit(&self.table.name, error) } else { error })
-        })?;
+            (at, if may_pass { misfit(&self.table.name, error) } else { error })
+        };
+        if !self.checks.is_empty() && !rows.is_empty() {
+            let conditions = self.checks.iter().map(|check| &check.condition);
+            crate::commit_timestamp::check_rows("A policy or a check option", conditions, rows)
+                .map_err(|e| failed(0, e))?;
+        }
+        let (results, raised) = match self.evaluate_together(ctx, rows).await {
+            Ok(results) => (results, None),
+            Err(error) if error.is_conflict || error.state == SqlState::QUERY_CANCELED => {
+                return Err((0, error));
+            }
+            Err(error) => (Vec::new(), Some(error)),
+        };
         for (at, row) in rows.iter().enumerate() {
             if let Some(&column) = self.not_null.iter().find(|&&c| row[c].is_null()) {
                 let row = self.to_show(ctx.stmt, row).await.map_err(|e| (at, e))?;
                 return Err((at, not_null_violation(ctx.stmt, self.table, column, &row)));
             }
-            for (check, result) in self.checks.iter().zip(&results) {
-                if result.get(at).as_bool() == Some(false) {
+            for (number, check) in self.checks.iter().enumerate() {
+                let result = match results.get(number) {
+                    Some(column) => column.get(at),
+                    None => ctx.value(&check.condition, Row::Values(row)).await.map_err(|e| failed(at, e))?,
+                };
+                if result.as_bool() == Some(false) {
                     let row = self.to_show(ctx.stmt, row).await.map_err(|e| (at, e))?;
                     let violation = if check.of_view { view_violation } else { check_violation };
                     return Err((at, violation(ctx.stmt, self.table, &check.name, &row)));
                 }
             }
         }
-        Ok(())
+        raised.map_or(Ok(()), |error| Err(failed(0, error)))
     }
 
     /// A failing row with all its large values.
@@ -59,25 +78,15 @@ impl<'a> Constraints<'a> {
         Ok(row)
     }
 
-    async fn evaluate_checks(&self, ctx: Ctx<'_>, rows: &[TableRow]) -> Result<Vec<Column>> {
-        if self.checks.is_empty() || rows.is_empty() {
+    /// The results of each check for all rows. Empty if the rows must be evaluated one by one.
+    async fn evaluate_together(&self, ctx: Ctx<'_>, rows: &[TableRow]) -> Result<Vec<Column>> {
+        if self.checks.is_empty()
+            || rows.len() < 2
+            || self.checks.iter().any(|check| check.condition.has_effects())
+        {
             return Ok(Vec::new());
         }
         let conditions = self.checks.iter().map(|check| &check.condition);
-        crate::commit_timestamp::check_rows("A policy or a check option", conditions.clone(), rows)?;
-        // NOT NULL comes first: a check is not asked about a row that fails already.
-        if let [row] = rows {
-            if self.not_null.iter().any(|&c| row[c].is_null()) {
-                return Ok(Vec::new());
-            }
-            let resolved = ctx.resolve_row(conditions, Row::Values(row)).await?;
-            let scope = ctx.scope_with(&resolved);
-            let values = self.checks.iter().map(|check| {
-                let value = scope.datum(&check.condition, Row::Values(row))?;
-                Ok(Column::from_datums(&meridian_datum::DataType::Bool, [value]))
-            });
-            return values.collect();
-        }
         let batch = table_batch(self.table, rows);
         let resolved = ctx.resolve(conditions, &batch).await?;
         let scope = ctx.scope_with(&resolved);
