@@ -53,8 +53,9 @@ impl Watch {
             let mut keys = Vec::new();
             for RowChange { before, after, .. } in changes {
                 let Some(after) = after else { continue };
-                if before.as_ref().is_none_or(|before| pick(before, link.from()) != pick(after, link.from()))
-                {
+                if before.as_ref().is_none_or(|before| {
+                    !link.is_same_key(&pick(before, link.from()), &pick(after, link.from()))
+                }) {
                     keys.extend(link.reference(stmt, after)?);
                 }
             }
@@ -87,7 +88,7 @@ async fn check_keys(stmt: &Statement, link: &Link, cause: Cause, mut keys: Vec<V
     let parents: Vec<ObjectId> = parents.chain([link.key().parent]).map(ObjectId::from).collect();
     stmt.deferred.note_used(&parents);
     keys.sort_unstable();
-    keys.dedup();
+    keys.dedup_by(|a, b| link.is_same_key(a, b));
     let (key, broken) = (link.key(), broken_by(stmt, link, cause, keys).await?);
     let action = match cause {
         Cause::Referring => KeyAction::NoAction,

@@ -263,6 +263,12 @@ impl Deferred {
     pub(super) fn add(&self, link: &Link, cause: Cause, mut keys: Vec<Vec<Datum>>) {
         // A parent's region may mean nothing under the catalog of the commit.
         keys.iter_mut().for_each(|key| key.truncate(link.from().len()));
+        // The set must keep equal keys of different parents apart. Checks ignore what follows a key's columns.
+        for key in &mut keys {
+            let spellings: Vec<Datum> =
+                key.iter().enumerate().filter_map(|(at, value)| link.spelling(at, value)).collect();
+            key.extend(spellings);
+        }
         let mut state = self.0.state.lock();
         let of = (link.child().id, link.key().oid, cause);
         Arc::make_mut(&mut state).keys.entry(of).or_default().extend(keys);

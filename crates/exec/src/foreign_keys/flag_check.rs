@@ -64,7 +64,7 @@ impl FlagCheck {
                 all.push(self.link.children_of(&row, key));
             }
         }
-        all.dedup();
+        all.dedup_by(|a, b| a.region == b.region && self.link.is_same_key(&a.key, &b.key));
         let lacking = self.link.look(stmt, Side::Child, &all, false).await?.lacking;
         Ok((lacking.into_iter().map(|(at, _)| all[at].clone()).collect(), page.rows.len(), page.resume))
     }

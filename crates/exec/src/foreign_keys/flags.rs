@@ -218,7 +218,7 @@ impl Link {
         mut children: Vec<Children>,
     ) -> Result<Vec<Vec<Datum>>> {
         children.sort_unstable();
-        children.dedup();
+        children.dedup_by(|a, b| a.region == b.region && self.is_same_key(&a.key, &b.key));
         // A trigger may have changed columns for which the plan names no parent.
         stmt.deferred.note_used(&[self.parent().id.into()]);
         let mut orphans = Vec::new();

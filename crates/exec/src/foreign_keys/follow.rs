@@ -110,7 +110,7 @@ impl KeyEvent {
         if action == KeyAction::NoAction {
             let mut keys: Vec<Vec<Datum>> = keys.into_iter().map(|k| k.key).collect();
             keys.sort_unstable();
-            keys.dedup();
+            keys.dedup_by(|a, b| link.is_same_key(a, b));
             let broken = broken_by(stmt, &link, cause, keys).await?;
             return match broken.first() {
                 None => Ok(()),

@@ -137,6 +137,34 @@ impl Link {
             && matches!(child.of_values(), DataType::Text | DataType::Varchar(_))
     }
 
+    /// `true` if a column of the constraint refers from `citext` to a text. Equal children may have different parents
+    /// then.
+    pub(super) fn heeds_case(&self, at: usize) -> bool {
+        let (child, parent) = (self.child.part_type(self.from[at]), self.parent.part_type(self.to[at]));
+        matches!(parent.of_values(), DataType::Text | DataType::Varchar(_))
+            && matches!(child.of_values(), DataType::Plain(_))
+            && child.of_values().is_collatable()
+            && self.key.equality(self.key.columns[at]).is_none()
+    }
+
+    /// A child's value in a form that tells its cases apart; `None` unless the column [heeds them](Self::heeds_case).
+    pub(super) fn spelling(&self, at: usize, value: &Datum) -> Option<Datum> {
+        match value {
+            Datum::Plain(value) if self.heeds_case(at) => Some(Datum::bytea(value.bytes())),
+            _ => None,
+        }
+    }
+
+    /// `true` if two values in a column of the constraint mean the same parent.
+    pub(super) fn is_same_value(&self, at: usize, one: &Datum, other: &Datum) -> bool {
+        one == other && self.spelling(at, one) == self.spelling(at, other)
+    }
+
+    /// The same for whole keys.
+    pub(super) fn is_same_key(&self, one: &[Datum], other: &[Datum]) -> bool {
+        one == other && (0..self.from.len()).all(|at| self.is_same_value(at, &one[at], &other[at]))
+    }
+
     /// `true` if a parent's entry may lie in any region.
     pub(super) fn has_regional_parent(&self) -> bool {
         self.has_regional_entries
@@ -301,9 +329,10 @@ pub(super) struct Finder<'a> {
     regional: Option<IndexWriter>,
     /// Takes the index's place if the key has none.
     scan: Option<Box<ChildScan<'a>>>,
-    /// Set if children may be padded: the first such column of the index, and the test of an entry. The spans of a
-    /// parent then have other entries too.
-    padded: Option<(usize, Box<ChildScan<'a>>)>,
+    /// The first column of the index in which children may be padded.
+    padded: Option<usize>,
+    /// The test of an entry, if the spans of a parent have entries of other parents too.
+    sieve: Option<Box<ChildScan<'a>>>,
 }
 
 impl<'a> Finder<'a> {
@@ -319,6 +348,7 @@ impl<'a> Finder<'a> {
         let order: Vec<_> = columns.filter_map(|c| Some((place(c.column)?, c.direction))).collect();
         let scan = || ChildScan::new(catalog, link, index).map(Box::new);
         let padded = order.iter().position(|(at, _)| link.ignores_blanks(*at));
+        let needs_sieve = padded.is_some() || order.iter().any(|(at, _)| link.heeds_case(*at));
         Ok(Finder {
             link,
             prefix: Prefix::of(catalog, table, index)?,
@@ -328,7 +358,8 @@ impl<'a> Finder<'a> {
             is_primary,
             regional,
             scan: link.lacks_index().then(scan).transpose()?,
-            padded: padded.map(|position| scan().map(|scan| (position, scan))).transpose()?,
+            padded,
+            sieve: needs_sieve.then(scan).transpose()?,
             rows: IndexReader::new(catalog, table, &table.primary, &all)?.with_stand_ins(),
             row_key: IndexWriter::new(catalog, table, &table.primary)?,
         })
@@ -357,7 +388,7 @@ impl<'a> Finder<'a> {
             return Ok(Vec::new());
         }
         let mut ordered: Vec<Datum> = self.order.iter().map(|(at, _)| own[*at].clone()).collect();
-        if let (Some((position, _)), Side::Parent) = (&self.padded, side) {
+        if let (Some(position), Side::Parent) = (self.padded, side) {
             ordered.truncate(position + 1);
             return self.padded_spans(stmt, ordered);
         }
@@ -406,8 +437,8 @@ impl<'a> Finder<'a> {
         entry: (&Key, &[u8]),
         parent: Option<&[Datum]>,
     ) -> Result<bool> {
-        match self.padded.as_ref().zip(parent) {
-            Some(((_, scan), parent)) => Box::pin(scan.refers_to(stmt, entry, parent)).await,
+        match self.sieve.as_ref().zip(parent) {
+            Some((scan, parent)) => Box::pin(scan.refers_to(stmt, entry, parent)).await,
             None => self.entry.is_row(entry.0.as_bytes()),
         }
     }

@@ -167,8 +167,10 @@ impl Watch {
             self.rekeyed(stmt, link, old, new).await?;
         }
         let differs = |link: &Link, at: usize| {
-            link.from().iter().any(|&o| changed.contains(&o) && old[at][o] != new[at][o])
-                || link.moves_child(&old[at], &new[at])
+            let (old, new) = (&old[at], &new[at]);
+            let mut parts = link.from().iter().enumerate();
+            parts.any(|(part, &o)| changed.contains(&o) && !link.is_same_value(part, &old[o], &new[o]))
+                || link.moves_child(old, new)
         };
         self.refer(stmt, new, differs).await
     }
@@ -257,7 +259,7 @@ impl Watch {
         let mut keys = Vec::new();
         for link in self.own.iter().filter(|link| !link.key().has_period) {
             if let Some(values) = link.reference(stmt, new)?
-                && old.is_none_or(|old| pick(old, link.from()) != values)
+                && old.is_none_or(|old| !link.is_same_key(&pick(old, link.from()), &values))
             {
                 keys.extend(link.parent_places(
                     stmt,

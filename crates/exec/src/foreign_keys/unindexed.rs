@@ -44,13 +44,14 @@ impl<'a> ChildScan<'a> {
         Ok(ChildScan { link, prefix: Prefix::of(catalog, table, index)?, ordinals, reader })
     }
 
-    /// Encodes a child's values as the hidden index would, so that the same values are equal with and without it.
+    /// Encodes a child's values so that those of one parent are equal, with and without an index.
     fn image(&self, values: &[Datum]) -> Key {
         let (key, mut image) = (self.link.key(), self.prefix.start());
         for (at, (column, value)) in key.columns.iter().zip(values).enumerate() {
             let padded = if self.link.ignores_blanks(at) { value.as_str() } else { None };
             let trimmed = padded.map(|text| Datum::from(text.trim_end_matches(' ')));
-            let value = trimmed.as_ref().unwrap_or(value);
+            let compared = trimmed.or_else(|| self.link.spelling(at, value));
+            let value = compared.as_ref().unwrap_or(value);
             match key.equality(*column) {
                 Some(collator) => push_datum(&mut image, &collator.key(value), Direction::Ascending),
                 None => push_datum(&mut image, value, Direction::Ascending),

@@ -36,7 +36,9 @@ impl KeyValidation {
         let from = self.0.from();
         let is_plain =
             self.child().interleave.is_none() && (1..from.len()).all(|at| !from[..at].contains(&from[at]));
-        let index = self.child().finder(self.0.key()).filter(|_| is_plain);
+        // A scan skips equal entries, so these must have one parent.
+        let heeds_case = (0..from.len()).any(|at| self.0.heeds_case(at));
+        let index = self.child().finder(self.0.key()).filter(|_| is_plain && !heeds_case);
         index.filter(|index| index.id != IndexId::PRIMARY && index.state == IndexState::Public)
     }
 
@@ -92,7 +94,7 @@ impl KeyValidation {
             keys.extend(link.reference_of(stmt, values)?);
         }
         keys.sort_unstable();
-        keys.dedup();
+        keys.dedup_by(|a, b| link.is_same_key(a, b));
         let orphans = link.without_parent(stmt, Side::Child, keys).await?;
         orphans.first().map_or(Ok(()), |key| Err(violation(stmt, link, Cause::Referring, key)))
     }
