@@ -21,6 +21,17 @@ async fn the_condition_of_a_copy_may_call_a_function_that_reads_earlier_rows() {
 }
 
 #[tokio::test]
+async fn the_condition_of_a_copy_may_not_read_a_stored_generated_column() {
+    let world = World::new().await;
+    let mut session = world.session().await;
+    run_block(&mut session, "create table t (a int, g int generated always as (a * 2) stored)").await;
+    let out = run_block(&mut session, "copy t from stdin where g > 0").await;
+    assert!(out.contains("42P10"), "{out}");
+    let out = copy(&mut session, "copy t from stdin where a > 1", "1\n2\n").await;
+    assert!(out.contains("COPY 1"), "{out}");
+}
+
+#[tokio::test]
 async fn copy_drops_a_last_backslash_and_refuses_data_without_columns() {
     let world = World::new().await;
     let mut session = world.session().await;

@@ -16,6 +16,18 @@ use crate::modify::ModifyAction;
 use crate::parse::{CopySource, CopySyntax, ForcedColumns, TableName};
 use crate::physical::{Operator, Plan};
 
+/// Refuses a WHERE that reads a generated column. Rows are filtered before it is computed, so it would be NULL.
+fn refuse_generated(table: &TableRef, condition: &Expr) -> Result<()> {
+    for (at, column) in table.columns.iter().enumerate().filter(|(_, c)| c.generated && !c.hidden) {
+        if condition.any(&mut |e| matches!(e, Expr::Column { index, .. } if *index == at)) {
+            let message = "generated columns are not supported in COPY FROM WHERE conditions";
+            return Err(SqlError::new(SqlState::INVALID_COLUMN_REFERENCE, message)
+                .with_detail(format!("Column \"{}\" is a generated column.", column.name)));
+        }
+    }
+    Ok(())
+}
+
 impl Binder<'_> {
     pub(super) fn copy(&mut self, c: &CopySyntax) -> Result<Copy> {
         let mut format = c.options.format(c.from, self.postgres_version().is_18())?;
@@ -210,7 +222,9 @@ impl Binder<'_> {
             Some(e) => {
                 let scope = Scope { from: self.target_scope(&table, None, &new_cols), ..Scope::default() };
                 let condition = self.condition(e, &mut Cx::new(&scope, Clause::CopyFilter))?;
-                Some(Lowerer::new(self.ctx.snapshot).expr_over(&condition, &new_cols)?)
+                let condition = Lowerer::new(self.ctx.snapshot).expr_over(&condition, &new_cols)?;
+                refuse_generated(&table, &condition)?;
+                Some(condition)
             }
         };
         // The input stands for the rows that the client sends: no rows, but types.
