@@ -185,7 +185,8 @@ impl<'b> Run<'_, 'b> {
         };
         self.leave_cursors().await?;
         let Some(row) = call.new.or(call.old) else { return Ok(None) };
-        if values.is_empty() {
+        // The row of a table without columns has no values either.
+        if values.is_empty() && self.returned_fields.is_none() {
             return Ok(None);
         }
         // A row of the table's own type has no region, and leaves it as it is.
