@@ -115,7 +115,7 @@ pub struct SchemaLease {
     pub(super) current: Arc<Version>,
     /// A loaded version whose `valid_from` has not certainly passed yet.
     pending: Option<Arc<Version>>,
-    /// Older versions that transactions still use.
+    /// Older versions that transactions still use, or under which an abandoned commit may still succeed.
     retired: Vec<Arc<Version>>,
     /// Lets reads of the recent past find their catalog without asking the store.
     pub(super) confirmed: Option<Confirmed>,
@@ -221,7 +221,7 @@ impl SchemaLease {
         let unleased = Version::new(Arc::clone(self.current()), Timestamp::ZERO, Timestamp::ZERO);
         self.retired.push(std::mem::replace(&mut self.current, Arc::new(unleased)));
         self.retired.extend(self.pending.take());
-        self.retired.retain(|v| Arc::strong_count(v) > 1);
+        self.prune_retired(Timestamp::ZERO);
         (self.confirmed, self.frontier, self.is_doubtful) = (None, None, true);
     }
 
@@ -318,7 +318,12 @@ impl SchemaLease {
         self.confirm(read_at);
         self.apply_fence(found, read_at);
         self.activate(now);
-        self.retired.retain(|v| Arc::strong_count(v) > 1);
+        self.prune_retired(now.earliest());
+    }
+
+    /// Forgets the versions under which nothing can commit after `passed`. A later fence must find all others.
+    fn prune_retired(&mut self, passed: Timestamp) {
+        self.retired.retain(|v| Arc::strong_count(v) > 1 || v.abandoned() > passed);
     }
 
     /// Records that the newest version was in force at `read_at`, unless it was still pending then.

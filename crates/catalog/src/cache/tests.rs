@@ -254,6 +254,22 @@ async fn a_commit_that_nobody_waited_for_is_waited_out() {
 }
 
 #[tokio::test]
+async fn an_abandoned_commit_is_waited_out_after_its_version_was_replaced() {
+    let (kv, cache) = booted().await;
+    let old = cache.acquire().await.unwrap();
+    drop(cache.commit_permit(&old, &[]).await.unwrap().expect("nothing is announced"));
+    drop(old);
+    let (version, _) = commit(&kv, create(log())).await;
+    cache.refresh().await.unwrap();
+    announce(&kv, Duration::from_millis(1)).await;
+    let publish = cache.publish(version + 1);
+    tokio::pin!(publish);
+    assert!(is_pending(publish.as_mut()).await);
+    kv.advance(LEASE);
+    publish.await.unwrap();
+}
+
+#[tokio::test]
 async fn an_announcement_without_a_change_is_forgotten() {
     let (kv, cache) = booted().await;
     let old = cache.acquire().await.unwrap();
