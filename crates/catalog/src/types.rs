@@ -81,10 +81,16 @@ impl Types {
 
     /// Makes all types of a table those of this snapshot.
     pub(crate) fn resolve_table(&self, table: &mut TableDesc) {
+        // ALTER TYPE sees neither dropped tables nor those of other sessions, so their values may no longer fit.
+        let may_be_outdated = table.dropped_at.is_some() || table.id.is_temporary();
+        self.resolve_parts(table, may_be_outdated);
+    }
+
+    fn resolve_parts(&self, table: &mut TableDesc, may_be_outdated: bool) {
         for column in &mut table.columns {
             let Some(ty) = self.resolve(&column.ty) else { continue };
-            if let Some(value) = &mut column.missing {
-                *value = reread(value, &column.ty, &ty);
+            if let Some(value) = column.missing.take() {
+                column.missing = reread(&value, &column.ty, &ty, may_be_outdated);
             }
             column.ty = ty;
         }
@@ -96,11 +102,11 @@ impl Types {
         if let Some(successor) = table.successor.as_deref_mut() {
             for (source, column) in successor.sources.iter_mut().zip(&successor.table.columns) {
                 if let (Source::Value(value), Some(ty)) = (source, self.resolve(&column.ty)) {
-                    *value = reread(value, &column.ty, &ty);
+                    *value = reread(value, &column.ty, &ty, may_be_outdated).unwrap_or(Datum::Null);
                 }
             }
             // Its values are of the successor's own columns, which are resolved last.
-            self.resolve_table(&mut successor.table);
+            self.resolve_parts(&mut successor.table, may_be_outdated);
         }
     }
 
@@ -409,7 +415,9 @@ pub(crate) fn kept_value(bytes: &[u8], ty: &DataType) -> meridian_datum::Result<
     Ok(decode_values(bytes, std::slice::from_ref(ty))?.pop())
 }
 
-fn reread(value: &Datum, from: &DataType, to: &DataType) -> Datum {
-    let read = kept_value(&kept_bytes(value, from), to);
-    read.ok().flatten().expect("a value that a column was given is one of its type")
+/// A value as one of another version of its type. `None` if it is outdated and cannot be read.
+fn reread(value: &Datum, from: &DataType, to: &DataType, may_be_outdated: bool) -> Option<Datum> {
+    let read = kept_value(&kept_bytes(value, from), to).ok().flatten();
+    assert!(read.is_some() || may_be_outdated, "a value that a column was given is one of its type");
+    read
 }

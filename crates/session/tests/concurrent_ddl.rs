@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use meridian_catalog::CatalogStore;
+use meridian_kv_api::{Kv, ReadBound, ReadOnlyOptions};
 use meridian_session::Session;
 
 use super::{World, run_block};
@@ -106,4 +108,23 @@ async fn a_temporary_table_is_not_misread_after_another_session_drops_a_field() 
         assert!(out.contains("ERROR 55000"), "{sql}: {out}");
     }
     run(&mut b, "DROP TABLE own").await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_field_is_dropped_from_a_type_of_which_an_unseen_table_has_a_default() {
+    for kind in ["TABLE", "TEMP TABLE"] {
+        let world = World::new().await;
+        let (mut a, mut b) = (world.session().await, world.session().await);
+        run(&mut a, "CREATE TYPE e AS ENUM ('a'); CREATE TYPE c AS (x text, y e)").await;
+        run(&mut b, &format!("CREATE {kind} t (k int)")).await;
+        run(&mut b, "ALTER TABLE t ADD v c DEFAULT '(x,a)'").await;
+        if kind == "TABLE" {
+            run(&mut b, "DROP TABLE t").await;
+        }
+        run(&mut a, "ALTER TYPE c DROP ATTRIBUTE x").await;
+        run(&mut b, "DROP TABLE IF EXISTS t").await;
+        // A starting node loads the whole catalog.
+        let options = ReadOnlyOptions { bound: ReadBound::Strong, single_operation: false };
+        CatalogStore::load(&*world.kv.begin_read_only(options)).await.unwrap();
+    }
 }
