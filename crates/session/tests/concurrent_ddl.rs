@@ -128,3 +128,38 @@ async fn a_field_is_dropped_from_a_type_of_which_an_unseen_table_has_a_default()
         CatalogStore::load(&*world.kv.begin_read_only(options)).await.unwrap();
     }
 }
+
+/// Runs `second` beside an open block that has run `first`, and then commits that block. Returns `true` if both succeed.
+async fn both_succeed(a: &mut Session, b: &mut Session, first: &str, second: &str) -> bool {
+    run(a, &format!("BEGIN; {first}")).await;
+    let commit = async {
+        tokio::time::sleep(Duration::from_secs(1)).await;
+        run_block(a, "COMMIT").await
+    };
+    let (other, committed) = tokio::join!(Box::pin(run_block(b, second)), Box::pin(commit));
+    assert!(!other.contains("XX000") && !committed.contains("XX000"), "{other} {committed}");
+    !other.contains("ERROR") && !committed.contains("ERROR")
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_new_role_has_no_members_of_a_dropped_namesake() {
+    let (dropping, granting) = ("DROP ROLE staff", "GRANT staff TO ann");
+    for (first, second) in [(dropping, granting), (granting, dropping)] {
+        let world = World::new().await;
+        let (mut a, mut b) = (world.session().await, world.session().await);
+        run(&mut a, "CREATE ROLE staff; CREATE ROLE ann").await;
+        if both_succeed(&mut a, &mut b, first, second).await {
+            run(&mut b, "CREATE ROLE staff").await;
+            let out = run_block(&mut b, "SELECT 1 WHERE pg_has_role('ann', 'staff', 'member')").await;
+            assert!(out.contains("SELECT 0"), "{second} beside {first}: {out}");
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn two_grants_make_no_circle_of_roles() {
+    let world = World::new().await;
+    let (mut a, mut b) = (world.session().await, world.session().await);
+    run(&mut a, "CREATE ROLE ann; CREATE ROLE bea").await;
+    assert!(!both_succeed(&mut a, &mut b, "GRANT ann TO bea", "GRANT bea TO ann").await);
+}

@@ -21,7 +21,7 @@ use super::{
 use crate::descriptor::TableDesc;
 use crate::ids::{DatabaseId, SchemaId, TableId};
 use crate::job::{JobWork, gather_removals};
-use crate::role::RoleDesc;
+use crate::role::{RoleDesc, RoleId, Roles};
 use crate::snapshot::{CatalogSnapshot, Relation};
 
 /// Uncommitted changes, and the catalog that results from them. Cheap to clone, for savepoints.
@@ -264,6 +264,9 @@ impl Draft {
             return Ok(());
         }
         let overtaken = CatalogError::Overtaken { planned_on: base.version(), found: newest.version() };
+        if self.breaks_roles(base.roles(), newest.roles()) {
+            return Err(overtaken);
+        }
         if self.source != Source::Block {
             self.claims.check(base, newest)?;
             return if self.names_lost_role(base, newest) { Err(overtaken) } else { Ok(()) };
@@ -295,6 +298,43 @@ impl Draft {
             return Err(overtaken);
         }
         Ok(())
+    }
+
+    /// `true` if the steps and the changes after `base` are each right for the roles, but not together: two new roles
+    /// share an id, or a new membership leads to a dropped role or closes a circle. A role's id follows from its name,
+    /// so the members of a dropped role would become those of the next one with that name.
+    fn breaks_roles(&self, base: &Roles, newest: &Roles) -> bool {
+        let mut changed: Vec<RoleId> = base.differing(newest).collect();
+        if changed.is_empty() {
+            return false;
+        }
+        let mut rows: BTreeMap<String, Option<RoleDesc>> = BTreeMap::new();
+        for change in self.steps.iter().flatten() {
+            match change {
+                CatalogChange::CreateRole(role) | CatalogChange::ReplaceRole(role) => {
+                    rows.insert(role.name.clone(), Some((**role).clone()));
+                }
+                CatalogChange::DropRole(name) => {
+                    rows.insert(name.clone(), None);
+                }
+                _ => {}
+            }
+        }
+        if rows.is_empty() {
+            return false;
+        }
+        let own: Vec<RoleId> = rows.values().flatten().map(|role| role.id).collect();
+        if own.iter().any(|id| base.get(*id).is_none() && newest.get(*id).is_some()) {
+            return true;
+        }
+        changed.extend(own);
+        let both = newest.changed(rows);
+        changed.into_iter().filter_map(|id| both.get(id)).any(|role| {
+            let was_in =
+                |of: RoleId| base.get(role.id).is_some_and(|old| old.memberships.iter().any(|m| m.of == of));
+            let mut joined = role.memberships.iter().map(|m| m.of).filter(|of| !was_in(*of));
+            joined.any(|of| both.get(of).is_none() || both.closure(of, false).contains(&role.id))
+        })
     }
 
     /// `true` if a step gives an object or a privilege to a role that was dropped or renamed after `base`.
