@@ -543,7 +543,9 @@ impl CatalogSnapshot {
                 meaning(self, table) == meaning(other, table)
                     && children(self) == children(other)
                     && self.logs_the_same(other, table)
-                    && self.table(table).is_none_or(|table| self.has_same_row_regions(other, table))
+                    && self.table(table).is_none_or(|table| {
+                        self.has_same_row_regions(other, table) && self.has_same_keys_above(other, table)
+                    })
             }
             _ => false,
         }

@@ -95,6 +95,14 @@ impl DdlServices {
                 Ddl::Truncate { tables, restart } => {
                     // It may delete rows one by one, and its descriptors lack the indexes of scaffolds.
                     scaffold::wait_for_others(tables.iter().map(|table| table.id), &statement.catalog, None)?;
+                    // The scaffold of a foreign key to a partitioned table is on none of its partitions.
+                    let mut above = Vec::new();
+                    for table in tables {
+                        above.extend(
+                            statement.catalog.partition_ancestors(table).iter().map(|whole| whole.id),
+                        );
+                    }
+                    scaffold::wait_for_others(above, &statement.catalog, None)?;
                     let ids = tables.iter().map(|table| table.id).collect();
                     let drained = self.drain(ids, &*statement.txn, LockWait::Wait).await?;
                     let changes =

@@ -163,3 +163,20 @@ async fn two_grants_make_no_circle_of_roles() {
     run(&mut a, "CREATE ROLE ann; CREATE ROLE bea").await;
     assert!(!both_succeed(&mut a, &mut b, "GRANT ann TO bea", "GRANT bea TO ann").await);
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_new_foreign_key_does_not_miss_that_a_partition_loses_its_rows() {
+    let key = "ALTER TABLE child ADD FOREIGN KEY (a) REFERENCES whole";
+    for loss in ["DELETE FROM part WHERE a = 1", "TRUNCATE part", "DROP TABLE part"] {
+        for (first, second) in [(loss, key), (key, loss)] {
+            let world = World::new().await;
+            let (mut a, mut b) = (world.session().await, world.session().await);
+            let tables = "CREATE TABLE whole (a int PRIMARY KEY) PARTITION BY RANGE (a);
+                CREATE TABLE part PARTITION OF whole DEFAULT; CREATE TABLE child (a int)";
+            run(&mut a, tables).await;
+            run(&mut a, "INSERT INTO whole SELECT generate_series(1, 300); INSERT INTO child TABLE whole")
+                .await;
+            assert!(!both_succeed(&mut a, &mut b, first, second).await, "{second} passes {first}");
+        }
+    }
+}

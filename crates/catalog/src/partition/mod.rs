@@ -312,6 +312,18 @@ impl CatalogSnapshot {
             .collect()
     }
 
+    /// `true` if the same foreign keys refer to the tables above a partition in `other`. Such a key gives only its own
+    /// parent a new version, although the writers of all partitions must enforce it.
+    pub(crate) fn has_same_keys_above(&self, other: &CatalogSnapshot, table: &TableDesc) -> bool {
+        let keys = |catalog: &CatalogSnapshot, id: TableId| -> Vec<u32> {
+            catalog.keys_to(id).into_iter().filter(|(_, key)| key.enforced).map(|(_, key)| key.oid).collect()
+        };
+        self.partition_ancestors(table).into_iter().all(|above| {
+            other.table(above.id).is_some_and(|next| next.meaning() == above.meaning())
+                || keys(self, above.id) == keys(other, above.id)
+        })
+    }
+
     /// A partition as PostgreSQL 17 has it, with the identities of the tables above. `None` if these have none.
     pub fn with_shared_identity(&self, table: &TableDesc) -> Option<TableDesc> {
         let mut shared: Option<TableDesc> = None;

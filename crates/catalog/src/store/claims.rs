@@ -46,6 +46,10 @@ enum Claim {
     Awaits(u32),
     /// Prepares such rows.
     Misses(u32),
+    /// Adds a foreign key to the rows of a partitioned table.
+    Refers(u32),
+    /// Takes rows from a partitioned table without deleting them: a partition goes, or gets another storage.
+    Empties(u32),
 }
 
 impl Claim {
@@ -54,7 +58,7 @@ impl Claim {
     fn key(&self) -> Key {
         let (space, id, name): (u64, u32, &str) = match self {
             Claim::Changes(id) | Claim::Needs(id) => (1, *id, ""),
-            Claim::Closes(id) | Claim::Enters(id) => (2, *id, ""),
+            Claim::Closes(id) | Claim::Enters(id) | Claim::Refers(id) | Claim::Empties(id) => (2, *id, ""),
             Claim::Name(parent, name) => (3, *parent, name),
             Claim::Role(name) => (4, 0, name),
             Claim::Reshapes(id) | Claim::Loads(id) => (5, *id, ""),
@@ -154,7 +158,10 @@ impl Claims {
     async fn lock_those(&self, txn: &dyn KvTxn, locking: Locking) -> Result<(), CatalogError> {
         let is_shared = locking.lock == Locking::SHARED.lock;
         let fits = |c: &&Claim| {
-            matches!(c, Claim::Needs(_) | Claim::Enters(_) | Claim::Loads(_) | Claim::Misses(_)) == is_shared
+            matches!(
+                c,
+                Claim::Needs(_) | Claim::Enters(_) | Claim::Loads(_) | Claim::Misses(_) | Claim::Empties(_)
+            ) == is_shared
         };
         let keys: Vec<Key> = self.0.iter().filter(fits).map(Claim::key).collect();
         if !keys.is_empty() {
@@ -182,6 +189,8 @@ impl Claims {
             Claim::Needs(id) => has(Claim::Changes(id)),
             Claim::Closes(id) => has(Claim::Enters(id)),
             Claim::Enters(id) => has(Claim::Closes(id)),
+            Claim::Refers(id) => has(Claim::Empties(id)),
+            Claim::Empties(id) => has(Claim::Refers(id)),
             Claim::Name(..) | Claim::Role(_) => has(other),
             Claim::Reshapes(_) | Claim::Loads(_) | Claim::Awaits(_) | Claim::Misses(_) => false,
         };
@@ -264,6 +273,36 @@ fn claims_of(
     }
     if let (Some(Descriptor::Database(_) | Descriptor::Schema(_)), None) = (old, new) {
         claims.push(Claim::Closes(id));
+    }
+    claims.extend(partition_claims(live_table(old), live_table(new), catalog));
+    claims
+}
+
+fn live_table(descriptor: Option<&Descriptor>) -> Option<&TableDesc> {
+    match descriptor {
+        Some(Descriptor::Table(table)) if table.dropped_at.is_none() => Some(&**table),
+        _ => None,
+    }
+}
+
+/// The claims between a new foreign key and the partitions of its parent, whose descriptors it leaves as they are.
+fn partition_claims(
+    old: Option<&TableDesc>,
+    new: Option<&TableDesc>,
+    catalog: &CatalogSnapshot,
+) -> Vec<Claim> {
+    let mut claims = Vec::new();
+    for key in new.into_iter().flat_map(|table| table.enforced_keys()) {
+        let is_known = old.is_some_and(|old| old.enforced_keys().any(|known| known.oid == key.oid));
+        if !is_known && catalog.table(key.parent).is_some_and(|parent| parent.partitioning.is_some()) {
+            claims.push(Claim::Refers(key.parent.0));
+        }
+    }
+    let place = |table: &TableDesc| (table.storage, table.partition.as_ref().map(|of| of.parent));
+    if let Some(old) = old
+        && new.is_none_or(|new| place(new) != place(old))
+    {
+        claims.extend(catalog.partition_ancestors(old).into_iter().map(|above| Claim::Empties(above.id.0)));
     }
     claims
 }
