@@ -180,3 +180,17 @@ async fn a_new_foreign_key_does_not_miss_that_a_partition_loses_its_rows() {
         }
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_new_selection_of_a_field_waits_for_its_rename() {
+    let setup = format!("{TYPES}; CREATE TABLE t (a c, b r)");
+    let rename = "ALTER TYPE c RENAME ATTRIBUTE y TO z";
+    for (first, second) in [
+        (rename, "CREATE INDEX ON t (((a).y))"),
+        (rename, "ALTER TABLE t ADD CHECK ((a).y > 0)"),
+        (rename, "ALTER DOMAIN over_c ADD CHECK ((VALUE).y > 0)"),
+        ("ALTER TABLE r RENAME y TO z", "ALTER TABLE t ADD CHECK ((b).y > 0)"),
+    ] {
+        assert!(waits(&setup, first, second).await, "{second} passes {first}");
+    }
+}

@@ -263,6 +263,14 @@ fn claims_of(
         let further = new.map(|new| relied_on_through(reference, new, catalog)).unwrap_or_default();
         claims.extend(further.into_iter().chain([reference.to.0]).map(|to| Claim::Needs(to.0)));
     }
+    // A field is selected by its name, from a value whose type the descriptor may have referred to for long.
+    let selected = field_selections(old);
+    if field_selections(new).iter().any(|text| !selected.contains(text)) {
+        for reference in references(new) {
+            let sources = Holds::of_values(reference.to.0, catalog).objects();
+            claims.extend(sources.into_iter().map(|to| Claim::Needs(to.0)));
+        }
+    }
     let home = new.and_then(Descriptor::home).filter(|home| old.and_then(Descriptor::home) != Some(*home));
     claims.extend(home.map(|(_, home)| Claim::Enters(home)));
     claims.extend(old.map(|_| Claim::Changes(id)));
@@ -276,6 +284,22 @@ fn claims_of(
     }
     claims.extend(partition_claims(live_table(old), live_table(new), catalog));
     claims
+}
+
+/// The stored expressions that may select a field, as `(address).city` does.
+fn field_selections(descriptor: Option<&Descriptor>) -> Vec<&str> {
+    let mut texts: Vec<&str> = Vec::new();
+    if let Some(table) = live_table(descriptor) {
+        texts.extend(table.computed_texts().map(|(_, text)| text));
+        texts.extend(table.checks.iter().map(|check| &*check.expr));
+        texts.extend(table.columns.iter().filter_map(|column| column.default.as_deref()));
+        texts.extend(table.notes.triggers.iter().filter_map(|trigger| trigger.condition.as_deref()));
+    }
+    if let Some(Descriptor::Object(Object::Type(ty))) = descriptor {
+        texts.extend(ty.domain().into_iter().flat_map(|domain| &domain.checks).map(|check| &*check.expr));
+    }
+    texts.retain(|text| text.contains(")."));
+    texts
 }
 
 fn live_table(descriptor: Option<&Descriptor>) -> Option<&TableDesc> {
