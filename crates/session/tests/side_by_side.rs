@@ -42,6 +42,7 @@ async fn a_conflicting_change_waits_and_is_planned_again() {
         ("create view v as select n from t", "drop table t", "2BP01"),
         ("create table x (n e)", "drop type e", "2BP01"),
         ("drop schema s", "create table s.x (n int)", "3F000"),
+        ("drop schema s", "create publication p for tables in schema s", "3F000"),
         ("create table s.x (n int)", "drop schema s", "2BP01"),
         ("alter table t add a int", "alter table t add a text", "42701"),
     ] {

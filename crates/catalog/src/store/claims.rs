@@ -187,7 +187,7 @@ impl Claims {
                 has(other) || (has(Claim::Needs(id)) && !base.means_the_same(newest, ObjectId(id)))
             }
             Claim::Needs(id) => has(Claim::Changes(id)),
-            Claim::Closes(id) => has(Claim::Enters(id)),
+            Claim::Closes(id) => has(Claim::Enters(id)) || has(Claim::Needs(id)),
             Claim::Enters(id) => has(Claim::Closes(id)),
             Claim::Refers(id) => has(Claim::Empties(id)),
             Claim::Empties(id) => has(Claim::Refers(id)),
