@@ -164,7 +164,7 @@ async fn two_grants_make_no_circle_of_roles() {
     assert!(!both_succeed(&mut a, &mut b, "GRANT ann TO bea", "GRANT bea TO ann").await);
 }
 
-#[tokio::test(start_paused = true)]
+#[tokio::test]
 async fn a_new_foreign_key_does_not_miss_that_a_partition_loses_its_rows() {
     let key = "ALTER TABLE child ADD FOREIGN KEY (a) REFERENCES whole";
     for loss in ["DELETE FROM part WHERE a = 1", "TRUNCATE part", "DROP TABLE part"] {
@@ -193,4 +193,19 @@ async fn a_new_selection_of_a_field_waits_for_its_rename() {
     ] {
         assert!(waits(&setup, first, second).await, "{second} passes {first}");
     }
+}
+
+#[tokio::test]
+async fn a_new_foreign_key_waits_for_a_prepared_delete_from_a_partition() {
+    // PREPARE TRANSACTION needs a node that knows the cluster's version.
+    let world = super::merging::node(World::new().await.kv, super::merging::AUTHORED).await;
+    let (mut a, mut b) = (world.session().await, world.session().await);
+    let tables = "CREATE TABLE whole (a int PRIMARY KEY) PARTITION BY RANGE (a);
+        CREATE TABLE part PARTITION OF whole DEFAULT; CREATE TABLE child (a int)";
+    run(&mut a, tables).await;
+    run(&mut a, "INSERT INTO whole SELECT generate_series(1, 300); INSERT INTO child TABLE whole").await;
+    run(&mut a, "BEGIN; DELETE FROM part WHERE a = 1; PREPARE TRANSACTION 'p'").await;
+    run(&mut b, "SET lock_timeout = '100ms'").await;
+    let out = run_block(&mut b, "ALTER TABLE child ADD FOREIGN KEY (a) REFERENCES whole").await;
+    assert!(out.contains("ERROR 55P03"), "{out}");
 }

@@ -314,7 +314,7 @@ impl CatalogSnapshot {
 
     /// `true` if the same foreign keys refer to the tables above a partition in `other`. Such a key gives only its own
     /// parent a new version, although the writers of all partitions must enforce it.
-    pub(crate) fn has_same_keys_above(&self, other: &CatalogSnapshot, table: &TableDesc) -> bool {
+    pub fn has_same_keys_above(&self, other: &CatalogSnapshot, table: &TableDesc) -> bool {
         let keys = |catalog: &CatalogSnapshot, id: TableId| -> Vec<u32> {
             catalog.keys_to(id).into_iter().filter(|(_, key)| key.enforced).map(|(_, key)| key.oid).collect()
         };

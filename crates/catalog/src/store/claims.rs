@@ -48,7 +48,8 @@ enum Claim {
     Misses(u32),
     /// Adds a foreign key to the rows of a partitioned table.
     Refers(u32),
-    /// Takes rows from a partitioned table without deleting them: a partition goes, or gets another storage.
+    /// May take rows from a partition of the table where no new key checks them: by dropping the partition, by giving
+    /// it another storage, or in a prepared transaction.
     Empties(u32),
 }
 
@@ -95,6 +96,14 @@ impl Claims {
     /// The claims of a transaction for which every change of these objects must wait.
     pub fn needing(objects: &[ObjectId]) -> Self {
         Claims(objects.iter().map(|id| Claim::Needs(id.0)).collect())
+    }
+
+    /// The claims of a prepared transaction for which a new foreign key to a table above these partitions must wait.
+    pub fn in_partitions(objects: &[ObjectId], catalog: &CatalogSnapshot) -> Self {
+        let tables =
+            objects.iter().filter(|id| !id.is_temporary()).filter_map(|id| catalog.table(TableId(id.0)));
+        let above = tables.flat_map(|table| catalog.partition_ancestors(table));
+        Claims(above.map(|whole| Claim::Empties(whole.id.0)).collect())
     }
 
     /// The claims that any change of these tables has.

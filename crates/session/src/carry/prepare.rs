@@ -34,6 +34,7 @@ pub(crate) async fn lock_descriptors(session: &mut Session, txn: &dyn KvTxn) -> 
             claims
                 .add(&t.attempt.deferred.footprint(|footprint| Claims::missing_actions(footprint.written())));
         }
+        claims.add(&Claims::in_partitions(&used, &session.snapshot()));
         // Changes wait here, before they take the version's lock.
         let claimed =
             session.client.cancel.guard(lock_claims(&*session.client.shared.kv, txn, &claims, &used)).await?;

@@ -89,6 +89,14 @@ impl Session {
         if !used.iter().all(|id| catalog.logs_the_same(latest.snapshot(), TableId(id.0))) {
             return Err(outdated_plan());
         }
+        // Nor does a foreign key to a partitioned table change those of its partitions.
+        if used
+            .iter()
+            .filter_map(|id| catalog.table(TableId(id.0)))
+            .any(|table| !catalog.has_same_keys_above(latest.snapshot(), table))
+        {
+            return Err(outdated_plan());
+        }
         if log.is_some() {
             self.client.draw_id().await?;
         }
