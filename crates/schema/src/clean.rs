@@ -16,7 +16,7 @@ use meridian_types::{Span, limits};
 
 use crate::jobs::{Directive, Running};
 use crate::planted::{self, Bug};
-use crate::rows::{RowPages, table_span};
+use crate::rows::table_span;
 use crate::{DdlServices, catalog_error};
 
 /// How often it is looked whether the rows are out of use.
@@ -142,10 +142,11 @@ async fn remove(services: &DdlServices, running: &Running, item: Removal) -> Res
         let lies_apart = |t: &&meridian_catalog::TableRef| {
             t.interleave.is_some_and(|i| snapshot.table(i.parent).is_some())
         };
-        let table = snapshot.dropped_table(id).filter(lies_apart).cloned();
+        let nested = snapshot.dropped_table(id).filter(lies_apart);
+        let storages = nested.map(|table| (snapshot.nest_root(table).storage, table.storage));
         drop(guard);
-        if let Some(table) = table
-            && remove_interleaved(services, running, &table).await? == Directive::Pause
+        if let Some((root, own)) = storages
+            && remove_from_nest(services, running, root, own).await? == Directive::Pause
         {
             return Ok(Directive::Pause);
         }
@@ -175,28 +176,8 @@ async fn remove(services: &DdlServices, running: &Running, item: Removal) -> Res
     Ok(Directive::Go)
 }
 
-/// Removes the rows of a dropped table that lies in its parent's range, one by one. Its indexes have a range of their own.
-async fn remove_interleaved(
-    services: &DdlServices,
-    running: &Running,
-    table: &TableDesc,
-) -> Result<Directive> {
-    let planned = std::sync::Arc::new(crate::placeholder());
-    let statement = services.reading(&planned).await?;
-    let mut pages = RowPages::new(&statement, table, Locking::SHARED)?;
-    while let Some((keys, _)) = pages.next().await? {
-        if running.directive() == Directive::Pause {
-            return Ok(Directive::Pause);
-        }
-        let removed = keys.len() as u64;
-        let writes = keys.into_iter().map(|key| KvWrite { key, value: None }).collect();
-        running.commit(writes).await?;
-        running.progress(removed).await;
-    }
-    Ok(Directive::Go)
-}
-
-/// Removes the old rows of a table that has left its nest, with those of dropped tables below them.
+/// Removes the old rows of a table that is dropped or has left its nest, with those of dropped tables below them. It
+/// decodes no value, because the types of their columns may have changed or gone.
 async fn remove_from_nest(
     services: &DdlServices,
     running: &Running,

@@ -161,3 +161,18 @@ async fn a_failed_check_of_a_domain_was_never_valid_and_takes_back_only_itself()
     assert_eq!(value(&mut other, valid).await, "NULL");
     assert_eq!(value(&mut other, "select typdefault from pg_type where typname = 'd'").await, "5");
 }
+
+#[tokio::test]
+async fn the_rows_of_a_dropped_nested_table_go_after_their_type_has_changed() {
+    let world = World::new().await;
+    let mut session = world.session().await;
+    let tables = "create type e as enum ('a'); create type pair as (x text, y e);
+                  create table p (id int primary key); insert into p values (1);
+                  create table c (id int, n int, v pair, primary key (id, n)) interleave in parent p;
+                  insert into c values (1, 1, '(x,a)')";
+    run(&mut session, tables).await;
+    run(&mut session, "drop table c").await;
+    run(&mut session, "alter type pair drop attribute x").await;
+    settle(&world).await;
+    assert_eq!(super::jobs::keys(&world, super::jobs::table(&world, "p").await.storage).await, 1);
+}
