@@ -105,7 +105,7 @@ async fn functions_keep_their_results_until_all_nodes_have_the_new_ones() {
 async fn further_types_keep_their_results_until_all_nodes_agree() {
     let world = World::at(Gate::Sql5).await;
     let mut root = world.session().await;
-    for extension in ["hstore", "ltree", "vector"] {
+    for extension in ["citext", "hstore", "ltree", "vector"] {
         run(&mut root, &format!("create extension {extension}")).await;
     }
     let cases = [
@@ -123,6 +123,7 @@ async fn further_types_keep_their_results_until_all_nodes_agree() {
         ("hstore(row('1.2.3.4'::inet)) -> 'f1'", "1.2.3.4/32", "1.2.3.4"),
         ("cash_words(105::money) like '%hundred and%'", "false", "true"),
         ("l2_normalize('[1e-30]'::vector)", "[0]", "[1]"),
+        ("split_part('a'::citext, '@', 2) is null", "false", "true"),
     ];
     for (call, earlier, _) in cases {
         assert_eq!(value(&mut root, &format!("select ({call})::text")).await, earlier, "{call}");

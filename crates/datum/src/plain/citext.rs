@@ -163,7 +163,24 @@ fn parts<'t>(text: &'t str, separator: &str) -> Vec<&'t str> {
     parts
 }
 
+/// Unlike that of texts, this `split_part` gives NULL where there is no such part, and does not count from the end. An
+/// empty separator stands between all characters.
 fn part(a: &[Datum]) -> Result<Datum> {
+    let (whole, separator) = (text(&a[0]), text(&a[1]));
+    let Ok(at) = usize::try_from(a[2].as_int().unwrap_or_default() - 1) else { return Ok(Datum::Null) };
+    let found = if separator.is_empty() && !whole.is_empty() {
+        whole.split_inclusive(|_: char| true).nth(at)
+    } else {
+        parts(whole, separator).get(at).copied()
+    };
+    Ok(found.map_or(Datum::Null, Datum::from))
+}
+
+/// Before cluster version 6, `split_part` counted like that of texts.
+pub(super) const EARLIER: &[FunctionDef] =
+    &[own("split_part", &[C, C, Ty::Int4], Ty::Text, |_, a| part_like_text(a))];
+
+fn part_like_text(a: &[Datum]) -> Result<Datum> {
     let number = a[2].as_int().unwrap_or_default();
     if number == 0 {
         return Err(crate::SqlError::invalid_parameter("field position must not be zero"));

@@ -267,6 +267,7 @@ pub(crate) const OPERATORS: &[&[FunctionDef]] = &[
 
 /// Their functions and operators as they were before cluster version 6, where results have changed.
 pub(crate) static EARLIER: &[&[FunctionDef]] = &[
+    citext::EARLIER,
     hstore::EARLIER,
     ltree::EARLIER,
     money::EARLIER,
