@@ -107,6 +107,15 @@ impl IndexDesc {
             || self.is_inverted() && (!self.storing.is_empty() || (0..self.columns.len()).any(is_later))
     }
 
+    /// Whether it has a class for a type that nodes of cluster version 5 cannot take apart by it.
+    pub(crate) fn has_class_of_version_6(&self, table: &TableDesc) -> bool {
+        let is_later = |at: usize| {
+            let ty = table.part_type(table.ordinal(self.columns[at].column));
+            self.token_class(table, at).is_some_and(|class| class.needs_version_6(ty))
+        };
+        self.token_method().is_some() && (0..self.columns.len()).any(is_later)
+    }
+
     fn token_method(&self) -> Option<Method> {
         self.method.inverted().filter(|_| self.excluded.is_none())
     }

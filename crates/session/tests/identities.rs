@@ -135,6 +135,19 @@ async fn further_types_keep_their_results_until_all_nodes_agree() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn trigrams_of_citext_wait_for_all_nodes() {
+    let world = World::at(Gate::Sql5).await;
+    let mut root = world.session().await;
+    for sql in ["create extension citext", "create extension pg_trgm", "create table t (c citext)"] {
+        run(&mut root, sql).await;
+    }
+    let index = "create index on t using gin (c gin_trgm_ops)";
+    fails(&mut root, index, "0A000").await;
+    world.factory.services().open_gate(Gate::Sql6).await.unwrap();
+    run(&mut root, index).await;
+}
+
+#[tokio::test(start_paused = true)]
 async fn brackets_of_similar_to_nest_once_all_nodes_agree() {
     let world = World::at(Gate::Sql5).await;
     let mut root = world.session().await;

@@ -143,6 +143,11 @@ impl Class {
         LATER.iter().any(|class| class.oid == self.oid)
     }
 
+    /// Whether nodes of cluster version 5 lack it for a type that it takes.
+    pub fn needs_version_6(&self, ty: &DataType) -> bool {
+        self.input == TEXT && ty.of_values().oid() == CITEXT
+    }
+
     /// The number of the extension that it comes with.
     pub fn extension(&self) -> Option<u32> {
         extension_with(self.oid)
@@ -187,6 +192,8 @@ impl Class {
             other if self.input == ANY_SCALAR => scalars::is_scalar(&other),
             other if self.input == INET => other.category() == TypeCategory::Network,
             DataType::Varchar(_) => self.input == TEXT,
+            // Of the classes of texts, only those of trigrams ignore case.
+            other if other.oid() == CITEXT => self.input == TEXT && self.operators.contains(&"~~*"),
             other if range_in(&other).is_some() => self.input == ANY_MULTIRANGE,
             other if element_of(&other).is_some() => self.input == ANY_RANGE,
             other => self.input == other.oid(),
@@ -214,6 +221,8 @@ const ANY_RANGE: u32 = 3831;
 const ANY_MULTIRANGE: u32 = 4537;
 /// `anynonarray`
 const ANY_SCALAR: u32 = 2776;
+/// `citext`
+const CITEXT: u32 = 16_201;
 /// `inet`
 const INET: u32 = 869;
 /// `text`

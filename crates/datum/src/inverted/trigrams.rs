@@ -5,6 +5,7 @@ use crate::characters::{is_alphanumeric, to_lower};
 use crate::datum::Datum;
 use crate::error::Result;
 use crate::func::{trigram, trigrams};
+use crate::plain::citext;
 
 pub(super) static TRIGRAMS: Class = Class {
     method: Method::Gin,
@@ -29,7 +30,8 @@ pub(super) static SIGNATURES: Class = Class {
 };
 
 fn text(value: &Datum) -> &str {
-    value.as_str().unwrap_or_else(|| panic!("a text was expected, found {value:?}"))
+    let written = value.as_str().or_else(|| citext::cases(value).map(|(_, written)| written));
+    written.unwrap_or_else(|| panic!("a text was expected, found {value:?}"))
 }
 
 fn tokens(value: &Datum, out: &mut Tokens) {

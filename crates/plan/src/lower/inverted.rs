@@ -95,7 +95,16 @@ impl Terms<'_> {
     }
 
     fn term(&self, column: &Expr, operator: &'static str, query: &Expr) -> Option<Sought> {
-        let Expr::Column { index, .. } = without_relabelling(column) else { return None };
+        let column = match without_relabelling(column) {
+            // A `citext` has the trigrams of its text, but its token for `=` is another one.
+            Expr::Cast { input, from, to: DataType::Text, .. }
+                if operator != "=" && from.info().name == "citext" && from.extension().is_some() =>
+            {
+                &**input
+            }
+            other => other,
+        };
+        let Expr::Column { index, .. } = column else { return None };
         let place = self
             .columns
             .iter()

@@ -24,7 +24,7 @@ const LATER_TYPES: [&str; 2] = ["tid", "cid"];
 type Refusal = fn(&[CatalogChange]) -> Result<(), CatalogError>;
 
 /// Each check applies until its gate opens.
-const REFUSALS: [(Gate, Refusal); 12] = [
+const REFUSALS: [(Gate, Refusal); 13] = [
     (Gate::Catalog4, refuse_numbered_definitions),
     (Gate::Sql4, refuse_newer_sql),
     (Gate::Families, refuse_shared_tables),
@@ -36,6 +36,7 @@ const REFUSALS: [(Gate, Refusal); 12] = [
     (Gate::Migrations4, refuse_schedules),
     (Gate::Sql6, refuse_connector_hints),
     (Gate::Sql6, refuse_index_parts),
+    (Gate::Sql6, refuse_trigrams_of_citext),
     (Gate::Catalog3, refuse_later_features),
 ];
 
@@ -131,6 +132,23 @@ fn refuse_index_parts(changes: &[CatalogChange]) -> Result<(), CatalogError> {
     };
     match changes.iter().any(has_parts) {
         true => Err(CatalogError::Gated { feature: "an index ON ONLY a partitioned table" }),
+        false => Ok(()),
+    }
+}
+
+/// Refuses indexes of trigrams on `citext`, whose entries nodes below version 6 cannot compute.
+fn refuse_trigrams_of_citext(changes: &[CatalogChange]) -> Result<(), CatalogError> {
+    fn has_one(table: &TableDesc) -> bool {
+        table.all_indexes().any(|index| index.has_class_of_version_6(table))
+            || table.successor.as_ref().is_some_and(|next| has_one(&next.table))
+    }
+    let makes_one = |change: &CatalogChange| match change {
+        CatalogChange::CreateTable(table) | CatalogChange::ReplaceTable(table) => has_one(table),
+        CatalogChange::SetJob(job) => job.transition.as_ref().is_some_and(|step| has_one(&step.after)),
+        _ => false,
+    };
+    match changes.iter().any(makes_one) {
+        true => Err(CatalogError::Gated { feature: "an index of trigrams on citext" }),
         false => Ok(()),
     }
 }
