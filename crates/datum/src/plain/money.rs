@@ -51,6 +51,7 @@ fn after_currency(text: &str) -> &str {
 }
 
 /// `cash_in`: a sign or parentheses, a currency sign, digits with commas, two more behind the point.
+/// All of these may be missing, so an empty text is zero.
 fn read(text: &str) -> Result<i64> {
     let invalid = || SqlError::invalid_text("money", text);
     // The currency may stand on either side of the sign.
@@ -59,7 +60,6 @@ fn read(text: &str) -> Result<i64> {
     let rest = after_currency(rest.strip_prefix(['-', '(', '+']).unwrap_or(rest));
     let mut value: i128 = 0;
     let mut behind_point: Option<u32> = None;
-    let mut has_digits = false;
     let mut end = rest.len();
     for (at, c) in rest.char_indices() {
         match c {
@@ -71,7 +71,6 @@ fn read(text: &str) -> Result<i64> {
                 behind_point = Some(3);
             }
             '0'..='9' => {
-                has_digits = true;
                 value = value * 10 + i128::from(c as u8 - b'0');
                 if value > i128::from(i64::MAX) * 1000 {
                     return Err(out_of_range(text));
@@ -85,9 +84,6 @@ fn read(text: &str) -> Result<i64> {
                 break;
             }
         }
-    }
-    if !has_digits {
-        return Err(invalid());
     }
     for _ in behind_point.unwrap_or(0)..2 {
         value *= 10;
