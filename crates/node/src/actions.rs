@@ -204,7 +204,12 @@ impl Work {
         node.turns.written(&write, now.since(begun), now);
     }
 
+    /// Applies nothing after a failure (I-6). The engine may well take the next batch, whose applied slot would then
+    /// hide the lost one from the next start.
     fn write_data(&self, batch: &WriteBatch) -> Result<(), StorageError> {
+        if self.node.disk.has_failed() {
+            return Err(StorageError::Io { detail: "the disk has failed earlier".to_owned() });
+        }
         self.node.counters.applies.add(1);
         self.node.disk.write_data(batch, Durability::Buffered)
     }
@@ -239,8 +244,10 @@ impl Work {
         }
         node.turns.applied_large(cell.group, job);
         if let Err(error) = written {
+            // First, because a turn may write the replica's next batch as soon as this one has left the queue.
+            node.disk_failed(&error);
             cell.core.lock().applies_queued -= 1;
-            return node.disk_failed(&error);
+            return;
         }
         // Loading reads both engines, so it comes before the parent's lock.
         let children: Vec<_> = job.create.iter().map(|child| (child, self.load_child(child))).collect();

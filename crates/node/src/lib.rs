@@ -20,6 +20,7 @@
 //! - a replica's lock is never held across an fsync, an await or another replica's step;
 //! - a message that depends on a log write is sent only once the write is durable (**I-3**, see `turn::decide`);
 //! - the log is truncated only up to the slot that the data engine has made durable;
+//! - no batch is applied once the disk has failed, so the applied slot never passes a batch that is missing (**I-6**);
 //! - nothing is written after [`Node::stop`].
 //!
 //! A panic in a step ends the process.

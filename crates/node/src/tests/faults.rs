@@ -14,6 +14,7 @@ use meridian_types::{Slot, Timestamp};
 
 use super::cluster::*;
 use super::troubled::Troubled;
+use crate::disk::SMALL_BYTES;
 use crate::{Counter, Counters, NodeOptions, disk::log_store, verify_log};
 
 fn text(n: usize) -> Option<Bytes> {
@@ -233,6 +234,30 @@ fn a_node_whose_log_fails_says_so_and_another_leads() {
         (1..3).find(|i| cluster.node(*i).replica_status(GROUP).is_some_and(|s| s.is_leader))
     });
     cluster.commit(leader, GROUP, &[write("k", "y")]);
+}
+
+/// I-6: the second batch names its own slot as applied, so the next start would not repeat the first.
+#[test]
+fn no_batch_is_applied_behind_one_that_has_failed() {
+    let mut cluster = Cluster::new(NodeOptions::default());
+    let large = "v".repeat(2 * SMALL_BYTES.usual());
+    let data = cluster.restart_troubled(2, |data| data.fail_above(large.len()));
+    commit_many(&mut cluster, 1);
+    cluster.await_caught_up(2, GROUP);
+    let cell = cluster.node(2).inner.replicas.cells().get(GROUP).unwrap();
+    data.set_shut(true);
+    let mut ts = Timestamp::ZERO;
+    for row in [write("large", &large), write("small", "x")] {
+        ts = cluster.commit(0, GROUP, &[row]);
+        eventually("the batch is queued", || (cell.core.lock().replica.last_commit() >= ts).then_some(()));
+    }
+    data.set_shut(false);
+    eventually("both batches have ended", || (cell.core.lock().applies_queued == 0).then_some(()));
+    assert!(cluster.node(2).is_disk_failed());
+    cluster.stop(2);
+    cluster.start(2);
+    assert_eq!(cluster.read_at(2, GROUP, ts, "large").map(|value| value.len()), Some(large.len()));
+    assert_eq!(cluster.read_at(2, GROUP, ts, "small"), Some(Bytes::from_static(b"x")));
 }
 
 #[test]

@@ -18,6 +18,8 @@ pub(super) struct Troubled {
     shut: Mutex<bool>,
     changed: Condvar,
     full: Mutex<Vec<Family>>,
+    /// Larger batches wait at the gate and then fail, as a sorted file does that can't be made. Others still succeed.
+    bytes_max: Mutex<usize>,
     /// The free bytes of a device that tells them. They stay the same, whatever is written.
     free: Mutex<Option<u64>>,
     /// Spans of versions with their sizes in files, which need not have rows.
@@ -33,6 +35,7 @@ impl Troubled {
             shut: Mutex::new(false),
             changed: Condvar::new(),
             full: Mutex::default(),
+            bytes_max: Mutex::new(usize::MAX),
             free: Mutex::default(),
             sizes: Mutex::default(),
             reclaimed: Mutex::default(),
@@ -62,6 +65,10 @@ impl Troubled {
         *self.full.lock() = full.to_vec();
     }
 
+    pub(super) fn fail_above(&self, bytes: usize) {
+        *self.bytes_max.lock() = bytes;
+    }
+
     pub(super) fn syncs(&self) -> u64 {
         *self.syncs.lock()
     }
@@ -89,6 +96,10 @@ impl Engine for Troubled {
         let is_full = |family: &Family| self.full.lock().contains(family);
         if batch.mutations().iter().any(|m| matches!(m, Mutation::Put { family, .. } if is_full(family))) {
             return Err(StorageError::NoSpace { detail: "injected".to_owned() });
+        }
+        if batch.bytes() > *self.bytes_max.lock() {
+            self.pass();
+            return Err(StorageError::Io { detail: "injected".to_owned() });
         }
         if durability == Durability::Synced {
             self.pass();
