@@ -259,7 +259,12 @@ impl Work {
         // List the children even if the parent was removed meanwhile: their groups may need them.
         let mut candidates = Vec::new();
         for (child, loaded) in children {
-            candidates.extend(loaded.filter(|loaded| self.list_child(loaded) && child.campaign));
+            if let Some((loaded, removal)) = loaded
+                && self.list_child(&loaded, removal)
+                && child.campaign
+            {
+                candidates.push(loaded);
+            }
             node.replicas.cells().child_arrived(child.descriptor.group);
         }
         let mut effects = self.confirm(cell, &mut core, job.slot);
@@ -269,19 +274,24 @@ impl Work {
     }
 
     /// Loads the child of a split, whose initial state its parent's batch has just written. The log engine may know the
-    /// child already: this node has voted in it and then lost the buffered batch in a crash.
-    fn load_child(&self, child: &CreateReplica) -> Option<Arc<Cell>> {
+    /// child already: this node has voted in it and then lost the buffered batch in a crash. Also returns the
+    /// generation that has removed this node from the child, if any.
+    fn load_child(&self, child: &CreateReplica) -> Option<(Arc<Cell>, Option<u64>)> {
         let group = child.descriptor.group;
         if self.node.replicas.cells().get(group).is_some() {
             return None;
         }
-        match self.node.replicas.load(group) {
-            Ok(loaded) => {
-                let cell = loaded.expect("a split writes the state of its child");
+        let loaded = self.node.replicas.load(group).and_then(|loaded| {
+            let cell = loaded.expect("a split writes the state of its child");
+            let removal = self.node.replicas.removal_of(&cell)?;
+            Ok((cell, removal))
+        });
+        match loaded {
+            Ok((cell, removal)) => {
                 if let Some(locks) = &child.locks {
                     cell.core.lock().replica.inherit_locks(locks.clone());
                 }
-                Some(cell)
+                Some((cell, removal))
             }
             Err(error) => {
                 self.node
@@ -294,20 +304,16 @@ impl Work {
     }
 
     /// Returns `true` if the child is a replica of this node from now on.
-    fn list_child(&self, cell: &Arc<Cell>) -> bool {
+    fn list_child(&self, cell: &Arc<Cell>, removal: Option<u64>) -> bool {
         if self.node.replicas.cells().get(cell.group).is_some() {
             return false;
         }
         self.node.replicas.insert(&self.node, cell);
-        let removed = {
-            let core = cell.core.lock();
-            core.replica.is_removed().then(|| core.replica.descriptor().generation)
-        };
         // A replica that is catching up may apply a split that came after its own removal.
-        if let Some(generation) = removed {
+        if let Some(generation) = removal {
             self.node.replicas.remove_replica(&self.node, cell, generation);
         }
-        removed.is_none()
+        removal.is_none()
     }
 
     /// Tells a replica that the data engine holds everything up to `slot`.

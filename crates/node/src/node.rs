@@ -145,11 +145,9 @@ impl Node {
             else {
                 continue;
             };
-            let is_removed = cell.core.lock().replica.is_removed();
-            if is_removed {
-                inner.replicas.finish_removal(inner, &cell)?;
-            } else {
-                inner.replicas.insert(inner, &cell);
+            match inner.replicas.removal_of(&cell)? {
+                Some(generation) => inner.replicas.finish_removal(inner, &cell, generation)?,
+                None => inner.replicas.insert(inner, &cell),
             }
         }
         inner.upkeep.find_garbage(inner);

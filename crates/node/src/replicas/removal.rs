@@ -119,16 +119,38 @@ impl Replicas {
         });
     }
 
+    /// The generation that has removed this node from the group of a replica which was just loaded, if any.
+    ///
+    /// An older copy of the data may have a replica that the log has forgotten since. It must not vote, because it lacks
+    /// what it had accepted (I-3). An absorbed one stays: all members had its seal, and its rows may have no other copy.
+    pub(crate) fn removal_of(&self, cell: &Cell) -> Result<Option<u64>, StorageError> {
+        let (generation, is_removed) = {
+            let core = cell.core.lock();
+            (core.replica.descriptor().generation, core.replica.is_removed())
+        };
+        if is_removed {
+            return Ok(Some(generation));
+        }
+        let left_at = self.disk.removed_at(cell.group)?;
+        let is_forgotten = generation < left_at && left_at != ABSORBED && self.disk.has_left(cell.group)?;
+        Ok(is_forgotten.then_some(left_at))
+    }
+
     /// Erases a replica that is found removed at the start. What has to wait for room or for a repair goes on in the
     /// background.
-    pub(crate) fn finish_removal(&self, host: &impl Parts, cell: &Arc<Cell>) -> Result<(), StorageError> {
-        let shard = cell.core.lock().replica.descriptor().clone();
+    pub(crate) fn finish_removal(
+        &self,
+        host: &impl Parts,
+        cell: &Arc<Cell>,
+        generation: u64,
+    ) -> Result<(), StorageError> {
+        let span = cell.core.lock().replica.descriptor().span.clone();
         // The node may have stopped between a scrub's verdict and its removal (I-13).
         let kept = self.disk.keep_odd_rows(cell.group, &|| false);
-        match kept.and_then(|_| self.erase(cell.group, &shard.span, shard.generation)) {
+        match kept.and_then(|_| self.erase(cell.group, &span, generation)) {
             Err(StorageError::NoSpace { .. } | StorageError::Damaged { .. }) => {
                 self.insert(host, cell);
-                self.remove_replica(host, cell, shard.generation);
+                self.remove_replica(host, cell, generation);
                 Ok(())
             }
             erased => erased,

@@ -9,7 +9,7 @@ use meridian_keys::local;
 use meridian_paxos::MemberKind;
 use meridian_rpc::{CallError, ShardClient};
 use meridian_shard::{ReadMode, ReadOp, Request, Response, ShardDescriptor, ShardError};
-use meridian_storage::{Family, MemoryEngine, Reader};
+use meridian_storage::{CrashPoint, Family, MemoryEngine, Reader};
 use meridian_types::{Duration, GroupId, Key, NodeId};
 
 use super::cluster::*;
@@ -106,6 +106,23 @@ fn a_replica_that_was_away_while_it_was_removed_is_told_and_cleans_up() {
     change(&cluster, 2, Some(MemberKind::ReadOnly));
     assert_eq!(cluster.read_at(2, GROUP, ts, "k"), text("2"));
     assert_eq!(voters(&change(&cluster, 2, Some(MemberKind::Voter))).len(), 4);
+}
+
+/// I-3: the log has forgotten the change of members, so the replica could form a quorum of the earlier ones.
+#[test]
+fn an_older_copy_of_the_data_brings_no_removed_replica_back() {
+    let mut cluster = on_three_of(3);
+    cluster.commit(0, GROUP, &[write("k", "1")]);
+    cluster.await_caught_up(2, GROUP);
+    let copy = Arc::new(cluster.engines[2].data.crash(CrashPoint::EVERYTHING));
+    change(&cluster, 2, None);
+    eventually("it goes", || (cluster.node(2).counters().replicas_removed.get() == 1).then_some(()));
+    // No member is left to tell it again.
+    (0..3).for_each(|i| cluster.stop(i));
+    cluster.engines[2].data = copy;
+    cluster.start(2);
+    assert!(cluster.node(2).replica_status(GROUP).is_none());
+    assert!(holds_nothing(&cluster.engines[2].data));
 }
 
 /// Its connection stands, so nothing else would tell the caller.
