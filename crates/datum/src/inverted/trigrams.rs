@@ -30,7 +30,7 @@ pub(super) static SIGNATURES: Class = Class {
 };
 
 fn text(value: &Datum) -> &str {
-    let written = value.as_str().or_else(|| citext::cases(value).map(|(_, written)| written));
+    let written = citext::cases(value).map(|(_, written)| written).or_else(|| value.as_str());
     written.unwrap_or_else(|| panic!("a text was expected, found {value:?}"))
 }
 
