@@ -81,7 +81,8 @@ fn search(operator: &str, query: &Datum) -> Result<Search> {
         return Ok(satisfying(&formula(text_of(query))?));
     }
     // Arrays of paths and of access items have `@>` with a single value too, which is no test for an equal element.
-    let Some(elements) = query.as_array().map(ArrayValue::elements) else { return Ok(Search::All) };
+    let Datum::Array(query) = query else { return Ok(Search::All) };
+    let elements = query.elements();
     let present = || elements.iter().filter(|e| !e.is_null()).map(|e| Search::Token(token(e)));
     Ok(match operator {
         // NULL is equal to no element.
