@@ -201,8 +201,11 @@ impl Binder<'_> {
         // A function's only column takes the alias of the table.
         let is_named = matches!(&function, SetFunction::Rows(def) if def.columns[0].0 != def.name)
             || matches!(&function, SetFunction::Routine(r) if r.output_name().is_some());
-        let single = outputs.len() == 1 + usize::from(ordinality) && !is_named && !has_fields(&function);
-        let is_scalar = outputs.len() == 1 && !ordinality && gives_values(&function, &args);
+        let are_values = gives_values(&function, &args);
+        // Text that an earlier release has stored may call the only field of ROWS FROM by the alias, too.
+        let takes_alias = are_values || (!has_fields(&function) && self.resolver.reads_stored_text());
+        let single = outputs.len() == 1 + usize::from(ordinality) && !is_named && takes_alias;
+        let is_scalar = outputs.len() == 1 && !ordinality && are_values;
         let columns: Vec<ScopeColumn> = outputs
             .iter()
             .zip(&cols)
