@@ -7,6 +7,7 @@
 use std::collections::HashSet;
 
 use meridian_datum::{DataType, Result, SqlError, SqlState};
+use meridian_types::Gate;
 use sqlparser::ast::{self, Distinct, GroupByExpr, SelectItem, SelectItemQualifiedWildcardKind};
 
 use super::agg::Aggregates;
@@ -35,7 +36,8 @@ pub(super) struct Item {
     /// The type as it is declared, where a column with the same value may have another domain.
     declared: Option<DataType>,
     /// Its syntax, if a second copy would bind to another expression: it calls a set-returning function or a window
-    /// function, or has an aggregate and a subquery. Beside grouping sets, a folded constant has it too.
+    /// function, or has an aggregate with a subquery or a volatile argument. Beside grouping sets, a folded constant has
+    /// it too.
     syntax: Option<ast::Expr>,
 }
 
@@ -350,7 +352,13 @@ impl Binder<'_> {
         let aggregates_subquery = parts.aggregates.calls.iter().any(|(col, _)| expr.cols().contains(*col))
             && crate::walk::any_expr(e, is_subquery);
         let is_folded = parts.has_sets && expr.as_const().is_some() && !super::group::is_plain(e);
-        let syntax = (yields || has_window || aggregates_subquery || is_folded).then(|| e.clone());
+        // Nodes of version 5 could not bind a stored DISTINCT query that is sorted by such an item.
+        let aggregates_volatile = self.ctx.snapshot.has(Gate::Sql6)
+            && parts.aggregates.calls.iter().any(|(col, call)| {
+                expr.cols().contains(*col) && call.args.iter().chain(&call.filter).any(|a| !a.may_copy())
+            });
+        let keeps_syntax = yields || has_window || aggregates_subquery || aggregates_volatile || is_folded;
+        let syntax = keeps_syntax.then(|| e.clone());
         Ok(Item { named: NamedExpr { expr, name }, origin, untyped, declared, syntax })
     }
 
