@@ -486,6 +486,23 @@ async fn a_copy_is_made_again_with_the_data_that_came() {
 }
 
 #[tokio::test]
+async fn a_copy_keeps_its_sequence_values() {
+    let mut block = Block::new().await;
+    block.run("create table n (id serial primary key, v int)").await;
+    block.run("begin; update t set b = 0 where a = 1").await;
+    block.begin_copy("copy n (v) from stdin").await;
+    block.copy_data(b"1\n").await;
+    block.wound("select 1").await;
+    block.copy_data(b"2\n").await;
+    assert_eq!(block.copy_done().await, "COPY 2\n");
+    block.run("insert into n (v) values (3)").await;
+    block.wound("select 1").await;
+    block.run("commit").await;
+    assert_eq!(block.run("select id from n order by v").await, "[id]\n1\n2\n3\nSELECT 3\n");
+    block.hidden();
+}
+
+#[tokio::test]
 async fn a_copy_that_failed_is_met_again() {
     let mut block = Block::new().await;
     block.run("begin; update t set b = 0 where a = 1; savepoint s").await;

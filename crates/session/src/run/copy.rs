@@ -22,6 +22,7 @@ impl Session {
         if self.copy.is_none() {
             let mut journal = std::mem::take(&mut self.txn.journal);
             let step = journal.open_copy().expect("a COPY is retried only with its data");
+            step.drawn = self.client.sequences.take_reserved();
             let repeated = self.repeat(step, sink).await;
             self.txn.journal = journal;
             repeated?;

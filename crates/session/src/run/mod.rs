@@ -77,7 +77,8 @@ impl Session {
         let start = sink.position();
         let meter = self.start_meter(&request)?;
         let part = self.part_of(&request, sink);
-        if part == Part::Step {
+        // The data of a COPY continues its step.
+        if part == Part::Step && !matches!(request, Request::CopyData(_) | Request::CopyDone) {
             self.client.sequences.begin(Vec::new());
             if let Request::Run(call) = &request
                 && self.txn.claims_turn(call, self.client.shared.server.cluster.weakest_isolation())
@@ -228,7 +229,7 @@ impl Session {
                 }
                 call.refresh(self)?;
             }
-            Request::Fetch { .. } => {}
+            Request::Fetch { .. } | Request::CopyData(_) | Request::CopyDone => {}
             // Sequence values are tracked from the start of a statement, so other requests draw new ones.
             _ => self.client.sequences.begin(Vec::new()),
         }
@@ -249,11 +250,15 @@ impl Client {
     ) {
         match (&step.request, part) {
             _ if t.is_idle() => {}
-            (Request::CopyData(data), _) => {
-                t.journal.add_data(data, self.settings.effective().copy_retry_limit);
+            (Request::CopyData(_) | Request::CopyDone, _) => {
+                if let Request::CopyData(data) = &step.request {
+                    t.journal.add_data(data, self.settings.effective().copy_retry_limit);
+                }
+                if step.ending != Ending::AwaitsData {
+                    t.journal.add_drawn(self.sequences.drawn());
+                }
                 t.journal.end_copy(step.answer, step.ending);
             }
-            (Request::CopyDone, _) => t.journal.end_copy(step.answer, step.ending),
             (_, Part::Lone) => {
                 // An EXECUTE takes the place of its prepared statement, which has drawn the values.
                 let prepared = t.journal.take_lone();

@@ -291,6 +291,15 @@ impl Journal {
         }
     }
 
+    /// Keeps the sequence values of a COPY that is about to end. They count as its data.
+    pub(crate) fn add_drawn(&mut self, mut drawn: Vec<Drawn>) {
+        let Some(step) = self.open_copy() else { return };
+        let bytes = drawn.len() * Drawn::CHARGE;
+        drawn.iter_mut().for_each(Drawn::show);
+        step.drawn = drawn;
+        self.copied += bytes;
+    }
+
     /// Ends the step of the running COPY.
     pub(crate) fn end_copy(&mut self, answer: Option<u64>, ending: Ending) {
         if let Some(step) = self.open_copy() {
