@@ -214,6 +214,21 @@ async fn volatile_functions_say_the_same_again() {
 }
 
 #[tokio::test]
+async fn a_replayed_statement_has_its_own_current_query() {
+    let mut block = Block::new().await;
+    block.run("create table log (a int primary key, query text)").await;
+    let inserts = [1, 2].map(|a| format!("insert into log values ({a}, current_query())"));
+    block.run("begin").await;
+    block.run(&inserts[0]).await;
+    block.wound("select 1").await;
+    block.run(&inserts[1]).await;
+    block.run("commit").await;
+    let logged = block.run("select query from log order by a").await;
+    assert_eq!(logged, format!("[query]\n{}\nSELECT 2\n", inserts.join("\n")));
+    block.hidden();
+}
+
+#[tokio::test]
 async fn portals_go_on_where_they_were() {
     let mut block = Block::new().await;
     block.run("begin").await;

@@ -129,8 +129,10 @@ impl Session {
                     } else {
                         Ending::of(&result)
                     };
+                    let query = self.client.info.lock().query.clone();
                     let step = Step {
                         request,
+                        query,
                         data: None,
                         seed,
                         drawn: Vec::new(),

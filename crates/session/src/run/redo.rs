@@ -299,9 +299,11 @@ impl Session {
         let reserved = self.client.sequences.take_reserved();
         let created = self.portals.created();
 
+        let query = self.client.info.lock().query.clone();
         self.client.sequences.set_replaying(true);
         let outcome = self.compare_steps(journal.steps(), sink).await;
         self.client.sequences.set_replaying(false);
+        self.client.info.lock().query = query;
 
         assert!(self.txn.journal.steps().is_empty(), "a replay records no steps");
         (self.txn.journal, self.txn.has_more, self.client.last_tag) = (journal, has_more, last_tag);
@@ -314,6 +316,7 @@ impl Session {
     async fn compare_steps(&mut self, steps: &[Step], sink: &mut dyn ResultSink) -> Result<bool, SqlError> {
         for step in steps {
             self.portals.set_created(step.portals);
+            self.client.info.lock().query = step.query.clone();
             // An interrupted step is skipped. The ROLLBACK TO that follows it undoes all its effects but these.
             if let Some(locks) = &step.locks {
                 self.client.locks.rewind(locks);

@@ -69,6 +69,8 @@ pub(crate) enum Request {
 
 pub(crate) struct Step {
     pub(crate) request: Request,
+    /// The client's text, for `current_query()`.
+    pub(crate) query: Arc<str>,
     /// The client's data for COPY FROM STDIN. The answer then leaves out CopyInResponse.
     pub(crate) data: Option<Copied>,
     /// `None` for the lone statement of a query string, which is never replayed.
@@ -362,6 +364,7 @@ mod tests {
         let request = Request::Run(Call::described(Arc::new(CachedPlan::empty()), params));
         Step {
             request,
+            query: "".into(),
             data: None,
             seed: None,
             drawn: Vec::new(),
