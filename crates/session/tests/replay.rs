@@ -390,6 +390,25 @@ async fn a_block_that_changes_the_schema_is_run_again() {
 }
 
 #[tokio::test]
+async fn a_replay_stores_no_oid_of_an_earlier_attempt() {
+    let mut block = Block::new().await;
+    block.run("create table named (c regclass); prepare p (regclass) as insert into named values ($1)").await;
+    for (create, name, answer) in [
+        ("create table v (a int)", "v", "ERROR 40001"),
+        ("create temp table v (a int)", "v", "ERROR 40001"),
+        ("create table v (a int)", "t", "COMMIT"),
+    ] {
+        block.run("begin; update t set b = 0 where a = 1").await;
+        block.run(create).await;
+        block.run(&format!("execute p ('{name}'::regclass)")).await;
+        block.wound("select 1").await;
+        let out = simple(&mut block.session, "commit").await;
+        assert!(out.starts_with(answer), "{create}, {name}: {out}");
+    }
+    assert_eq!(block.run("select c::text from named").await, "[c]\nt\nSELECT 1\n");
+}
+
+#[tokio::test]
 async fn a_query_string_that_begins_a_block_is_its_first_step_on() {
     let mut block = Block::new().await;
     // What ran before BEGIN is part of the transaction and not of the journal.

@@ -525,7 +525,7 @@ impl Client {
 }
 
 /// `true` if the text of a parameter may name objects of the catalog.
-fn has_names(ty: &DataType) -> bool {
+pub(crate) fn has_names(ty: &DataType) -> bool {
     match ty {
         DataType::Array(element) => has_names(element),
         DataType::User(_) => ty.base().names_objects() || ty.holds_names(),

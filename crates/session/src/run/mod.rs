@@ -198,7 +198,12 @@ impl Session {
                 self.txn.keep_journal();
                 Kind::Step
             }
-            Request::Run(call) => self.txn.kind_of(&self.portals, &call.plan, || self.snapshot()),
+            Request::Run(call) => {
+                if self.txn.may_store_new_oid(call) {
+                    self.txn.journal.lose(Lost::NewObject);
+                }
+                self.txn.kind_of(&self.portals, &call.plan, || self.snapshot())
+            }
             Request::Fetch { portal, .. } => self.portals.get(portal).map_or(Kind::NoStep, Portal::kind),
             Request::CopyData(_) | Request::CopyDone => Kind::Step,
             Request::Script { begins: true, .. } | Request::Login => return Part::Whole,

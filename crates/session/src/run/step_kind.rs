@@ -2,17 +2,19 @@
 
 use std::sync::Arc;
 
-use meridian_catalog::CatalogSnapshot;
+use meridian_catalog::{CatalogSnapshot, TableId};
+use meridian_datum::Datum;
 use meridian_plan::ddl::CopyDirection;
 use meridian_plan::session::{ArgumentCalls, Discard, SessionStatement};
 use meridian_plan::{CommandTag, Expr, PlannedStatement, StatementPlan};
 
 use crate::cache::CachedPlan;
 use crate::commands::routines::is_routine;
+use crate::protocol::extended::has_names;
 use crate::run::portal::Portal;
 use crate::run::portals::Portals;
 use crate::txn::Txn;
-use crate::txn::journal::Lost;
+use crate::txn::journal::{Call, Lost};
 
 /// How the journal treats a statement.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -97,6 +99,21 @@ impl Kind {
 }
 
 impl Txn {
+    /// `true` if a write has a parameter such as a `regclass`, which may name an object that the transaction has created.
+    /// A retry would give the object another oid, and store the old one. A read would answer differently instead.
+    pub(crate) fn may_store_new_oid(&self, call: &Call) -> bool {
+        let planned = &call.plan.planned;
+        if self.attempt.changed_catalog.is_none() || planned.is_read_only {
+            return false;
+        }
+        let Some(lease) = &self.attempt.lease else { return false };
+        let is_old = |value: &Datum| match value {
+            Datum::Int(oid) => lease.base().table(TableId(*oid as u32)).is_some(),
+            other => other.is_null(),
+        };
+        call.params.iter().zip(&planned.param_types).any(|(value, ty)| has_names(ty) && !is_old(value))
+    }
+
     /// Like [`Kind::of`], but a schema change, a BEGIN or a change of a subscription inside the open transaction is a step.
     pub(crate) fn kind_of(
         &self,

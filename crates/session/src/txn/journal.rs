@@ -148,6 +148,8 @@ pub(crate) enum Lost {
     Arguments,
     /// PREPARE has followed a routine's EXECUTE, whose replay might find another statement.
     Prepared,
+    /// A parameter may have the oid of an object that the transaction has created.
+    NewObject,
     /// COPY data has exceeded `copy_retry_limit` or the node's budget.
     CopyTooLong,
     /// A statement failed before it ran, so its error is not recorded.
@@ -188,6 +190,7 @@ impl Lost {
                 "An argument of EXECUTE has called a function, so it is not run again unnoticed."
             }
             Lost::Prepared => "It has prepared a statement after a routine has executed one.",
+            Lost::NewObject => "A parameter may name an object that it has created.",
             Lost::CopyTooLong => {
                 "It copies in more data than is kept to run it again unnoticed (copy_retry_limit)."
             }
