@@ -186,6 +186,8 @@ async fn an_execute_that_no_replay_repeats_shows_the_conflict() {
     let other = "prepare p (bigint) as insert into t (n) values (-$1)";
     let work = block(&[prepare, &routine(&["execute p (1)"])[0], "deallocate p", other]);
     assert_eq!(outcome(&work, true).await.0, "40001");
+    let handled = "do $$ begin execute 'execute p (1)'; exception when others then null; end $$";
+    assert_eq!(outcome(&block(&[prepare, handled, "deallocate p"]), true).await.0, "40001");
 }
 
 #[tokio::test]

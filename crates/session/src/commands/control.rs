@@ -158,6 +158,7 @@ impl Session {
                 self.prepare(name, types, statement.clone())?
             }
             SessionStatement::Deallocate(name) => {
+                self.txn.note_changed_statements();
                 self.client.deallocate(&mut self.statements, name.as_deref())?
             }
             SessionStatement::Discard(what) => {

@@ -299,6 +299,7 @@ impl Session {
     /// its manual says otherwise.
     pub fn close_statement(&mut self, name: &str) {
         if self.statements.by_name.remove(name).is_some() && !name.is_empty() {
+            self.txn.note_changed_statements();
             self.client.note_prepared(&mut self.statements);
         }
     }

@@ -146,7 +146,7 @@ pub(crate) enum Lost {
     SessionState,
     /// The arguments of an EXECUTE have called a user-defined function or one with effects, which is not recorded.
     Arguments,
-    /// PREPARE has followed a routine's EXECUTE, whose replay might find another statement.
+    /// PREPARE or DEALLOCATE has followed a routine's EXECUTE, whose replay might find another statement.
     Prepared,
     /// A parameter may have the oid of an object that the transaction has created.
     NewObject,
@@ -189,7 +189,7 @@ impl Lost {
             Lost::Arguments => {
                 "An argument of EXECUTE has called a function, so it is not run again unnoticed."
             }
-            Lost::Prepared => "It has prepared a statement after a routine has executed one.",
+            Lost::Prepared => "It has prepared or deallocated a statement after a routine has executed one.",
             Lost::NewObject => "A parameter may name an object that it has created.",
             Lost::CopyTooLong => {
                 "It copies in more data than is kept to run it again unnoticed (copy_retry_limit)."

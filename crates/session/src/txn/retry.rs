@@ -39,6 +39,13 @@ impl Txn {
         });
     }
 
+    /// Called when a prepared statement comes or goes. The replay of a routine's EXECUTE might find another one, or none.
+    pub(crate) fn note_changed_statements(&mut self) {
+        if self.attempt.has_nested_execute {
+            self.journal.lose(Lost::Prepared);
+        }
+    }
+
     /// Exempts the next retry from the limit of attempts.
     pub(crate) fn excuse_retry(&mut self) {
         self.retries = self.retries.min(ATTEMPTS_MAX / 2);

@@ -12,7 +12,7 @@ use crate::client::Client;
 use crate::protocol::statements::{Prepared, PreparedStatements, duplicate_statement, unknown_statement};
 use crate::run::statement::Task;
 use crate::session::Session;
-use crate::txn::journal::{Call, Lost, Request};
+use crate::txn::journal::{Call, Request};
 
 impl Session {
     pub(super) fn prepare(
@@ -25,10 +25,7 @@ impl Session {
             return Err(duplicate_statement(name));
         }
         let plan = Arc::new(self.plan(&parsed, types)?);
-        if self.txn.attempt.has_nested_execute {
-            // The name may be that of a statement which a routine has executed, and which is deallocated by now.
-            self.txn.journal.lose(Lost::Prepared);
-        }
+        self.txn.note_changed_statements();
         let text = parsed.query_string();
         self.statements.by_name.insert(
             name.to_owned(),
