@@ -157,6 +157,24 @@ async fn a_new_role_has_no_members_of_a_dropped_namesake() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn no_large_object_names_a_dropped_role() {
+    let dropping = "DROP ROLE ann";
+    let in_block = "SET TRANSACTION ISOLATION LEVEL READ COMMITTED; DROP ROLE ann";
+    for naming in [
+        "GRANT SELECT ON LARGE OBJECT 7 TO ann",
+        "ALTER LARGE OBJECT 7 OWNER TO ann",
+        "SET ROLE ann; SELECT lo_create(8)",
+    ] {
+        for (first, second) in [(naming, dropping), (in_block, naming)] {
+            let world = World::new().await;
+            let (mut a, mut b) = (world.session().await, world.session().await);
+            run(&mut a, "CREATE ROLE ann; SELECT lo_create(7)").await;
+            assert!(!both_succeed(&mut a, &mut b, first, second).await, "{second} beside {first}");
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn two_grants_make_no_circle_of_roles() {
     let world = World::new().await;
     let (mut a, mut b) = (world.session().await, world.session().await);

@@ -15,7 +15,7 @@ pub(crate) use tables::{may_have, rows};
 pub use vacancy::{end_vacancy, survey_vacancy};
 
 use bytes::Bytes;
-use meridian_catalog::{Privileges, Securable};
+use meridian_catalog::{ObjectId, Privileges, RoleId, Securable};
 use meridian_datum::{Result, SqlError, SqlState};
 use meridian_keys::large_object::{Section, Space, parse};
 use meridian_kv_api::{KvTxn, KvWrite, Locking, ScanRequest};
@@ -150,6 +150,16 @@ impl<'a> Objects<'a> {
         self.put(Section::Heads, oid, 0, Some(head.encode())).await
     }
 
+    /// Like `put_head`, for a head that may name new roles. DROP ROLE sees only committed heads, so the transaction must
+    /// not outlive those roles.
+    async fn put_rights(self, oid: u32, head: &Head) -> Result<()> {
+        let granted = head.grants.iter().flat_map(|list| &list.0).flat_map(|grant| [grant.to, grant.by]);
+        let named = granted.chain([head.owner]).filter(|role| ![RoleId::PUBLIC, RoleId::ROOT].contains(role));
+        let named: Vec<ObjectId> = named.map(|role| ObjectId(role.0)).collect();
+        self.stmt.deferred.note_used(&named);
+        self.put_head(oid, head).await
+    }
+
     /// Makes an empty object. For 0 the oid is random: writers share no counter, and a replay draws it again.
     async fn create(self, wanted: u32) -> Result<u32> {
         const FIRST: u64 = 1 << 24;
@@ -175,7 +185,7 @@ impl<'a> Objects<'a> {
                 let grants =
                     database.and_then(|d| d.notes.defaults.get(&(owner, Securable::LargeObject))).cloned();
                 let head = Head { owner, grants, size: 0 };
-                return self.put_head(oid, &head).await.map(|()| oid);
+                return self.put_rights(oid, &head).await.map(|()| oid);
             }
             if wanted != 0 {
                 let message =

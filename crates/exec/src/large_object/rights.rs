@@ -23,7 +23,7 @@ pub async fn alter(stmt: &Statement, oid: u32, change: &LargeObjectChange) -> Re
             let mut head = objects.owned(oid).await?;
             stmt.authority().check_gives_to(&stmt.catalog, owner, stmt.eval.postgres_version())?;
             head.give_to(stmt.catalog.roles().id_of(owner));
-            objects.put_head(oid, &head).await
+            objects.put_rights(oid, &head).await
         }
         LargeObjectChange::Comment(text) => {
             objects.owned(oid).await?;
@@ -33,7 +33,7 @@ pub async fn alter(stmt: &Statement, oid: u32, change: &LargeObjectChange) -> Re
         LargeObjectChange::Grant(changes) => {
             let mut head = objects.head(oid, Privileges::NONE, Locking::EXCLUSIVE).await?;
             changes.iter().try_for_each(|change| grant(stmt, oid, &mut head, *change))?;
-            objects.put_head(oid, &head).await
+            objects.put_rights(oid, &head).await
         }
     }
 }
@@ -85,7 +85,7 @@ async fn next_of(heads: &mut Entries<'_>, roles: &[RoleId]) -> Result<Option<u32
 async fn unless_vacant(stmt: &Statement) -> Result<Option<Objects<'_>>> {
     if let Some(database) =
         stmt.catalog.database(stmt.session.database()).filter(|database| database.has_home())
-        && stmt.wait(super::vacancy::is_vacant(&*stmt.txn, database.id)).await?
+        && stmt.wait(super::vacancy::is_vacant(&*stmt.txn, database.id, Locking::PLAIN)).await?
     {
         return Ok(None);
     }
@@ -104,7 +104,7 @@ pub async fn reassign(stmt: &Statement, from: &[RoleId], to: &str) -> Result<()>
         let mut head = objects.head(oid, Privileges::NONE, Locking::EXCLUSIVE).await?;
         if from.contains(&head.owner) {
             head.give_to(stmt.catalog.roles().id_of(to));
-            objects.put_head(oid, &head).await?;
+            objects.put_rights(oid, &head).await?;
         }
     }
     Ok(())
@@ -130,7 +130,7 @@ pub async fn drop_owned(stmt: &Statement, roles: &[RoleId]) -> Result<()> {
     Ok(())
 }
 
-/// Refuses DROP ROLE while an object of any database names the role.
+/// Refuses DROP ROLE while an object of any database names the role. With a lock, that holds until `txn` ends.
 ///
 /// # Errors
 /// 2BP01.
@@ -140,16 +140,19 @@ pub async fn check_unused(
     cancel: &CancelHandle,
     catalog: &CatalogSnapshot,
     role: &str,
+    locking: Locking,
 ) -> Result<()> {
     let databases: Vec<_> = catalog.databases().cloned().collect();
     for database in databases {
         if database.has_home()
-            && cancel.guard(super::vacancy::is_vacant(txn, database.id)).await?.map_err(crate::sql_error)?
+            && cancel
+                .guard(super::vacancy::is_vacant(txn, database.id, locking))
+                .await?
+                .map_err(crate::sql_error)?
         {
             continue;
         }
-        let mut heads =
-            Entries::new(txn, cancel, Space::of(database.id.0).section(Section::Heads), Locking::PLAIN);
+        let mut heads = Entries::new(txn, cancel, Space::of(database.id.0).section(Section::Heads), locking);
         if let Some(oid) = next_of(&mut heads, &[catalog.roles().id_of(role)]).await? {
             let message = format!("role \"{role}\" cannot be dropped because some objects depend on it");
             return Err(SqlError::new(SqlState::DEPENDENT_OBJECTS_STILL_EXIST, message)

@@ -38,8 +38,12 @@ async fn record(txn: &dyn KvTxn, database: DatabaseId, state: &'static [u8]) -> 
     txn.commit().await.map(drop)
 }
 
-pub(super) async fn is_vacant(txn: &dyn KvTxn, database: DatabaseId) -> Result<bool, KvError> {
-    Ok(txn.get(key(database), Locking::PLAIN).await?.as_deref() == Some(VACANT))
+pub(super) async fn is_vacant(
+    txn: &dyn KvTxn,
+    database: DatabaseId,
+    locking: Locking,
+) -> Result<bool, KvError> {
+    Ok(txn.get(key(database), locking).await?.as_deref() == Some(VACANT))
 }
 
 /// Precedes the creation of a large object. It stays within the database's region once there is one.

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use meridian_datum::SqlError;
 use meridian_exec::large_object::{alter, check_unused, drop_owned, reassign};
-use meridian_kv_api::{ReadBound, ReadOnlyOptions};
+use meridian_kv_api::{Locking, ReadBound, ReadOnlyOptions};
 use meridian_plan::PlannedStatement;
 use meridian_plan::ddl::Ddl;
 use meridian_plan::role::RoleChange;
@@ -60,7 +60,9 @@ impl Session {
                             })
                             .into()
                     };
-                    check_unused(&*txn, &self.client.cancel, &self.snapshot(), name).await?;
+                    // A block's snapshot may be old, and its commit far off.
+                    let locking = if is_part { Locking::SHARED } else { Locking::PLAIN };
+                    check_unused(&*txn, &self.client.cancel, &self.snapshot(), name, locking).await?;
                 }
                 Ok(())
             }
