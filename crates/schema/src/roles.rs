@@ -11,6 +11,7 @@ use meridian_exec::{Subscriptions, outdated_plan};
 use meridian_plan::ddl::{GrantList, Granted};
 use meridian_plan::role::RoleChange;
 use meridian_plan::session::Password;
+use meridian_types::Gate;
 
 use crate::DdlServices;
 
@@ -48,7 +49,9 @@ impl DdlServices {
                 RoleChange::Create { role, password } => {
                     made = self.new_role_id(&role.name, catalog).await?;
                     let verifier = password.as_ref().and_then(verifier_of);
-                    let role = RoleDesc { id: made, verifier, ..RoleDesc::clone(role) };
+                    // A node of an earlier release would drop it, and so end the role's sessions.
+                    let created = if catalog.has(Gate::Sql6) { self.timestamp()?.as_nanos() } else { 0 };
+                    let role = RoleDesc { id: made, created, verifier, ..RoleDesc::clone(role) };
                     out.push(CatalogChange::CreateRole(Box::new(role)));
                 }
                 RoleChange::Replace { role, password } => {

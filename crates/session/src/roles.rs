@@ -105,7 +105,7 @@ impl Identity {
         }
         let effective = settings.effective().into_owned();
         for name in [&self.user, &effective.session_user, &effective.role] {
-            let id = |roles: &Roles| roles.named(name).map(|role| role.id);
+            let id = |roles: &Roles| roles.named(name).map(|role| (role.id, role.created));
             if id(&self.roles).is_some_and(|before| id(now) != Some(before))
                 && !self.lost_roles.contains(name)
             {

@@ -151,6 +151,19 @@ async fn a_session_whose_role_is_gone_sees_only_what_everybody_sees() {
 }
 
 #[tokio::test]
+async fn an_idle_session_does_not_pass_to_a_namesake_of_its_role() {
+    let (world, mut root, mut eve) = world().await;
+    run(&mut root, "create table pay (n int)").await;
+    run(&mut root, "revoke create on schema public from eve").await;
+    run(&mut eve, "select 1").await;
+    for sql in ["drop role eve", "create user eve superuser"] {
+        run(&mut root, sql).await;
+    }
+    refused(&mut eve, "table pay").await;
+    run(&mut login(&world, "eve").await, "table pay").await;
+}
+
+#[tokio::test]
 async fn a_job_whose_role_is_gone_has_no_privileges() {
     use meridian_session::{LoginBehind, OnBehalf, Origin, SearchPath};
     let (world, mut root, _) = world().await;

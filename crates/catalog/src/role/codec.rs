@@ -46,6 +46,8 @@ struct RoleRecord {
     /// The version of the catalog that has written it.
     #[prost(uint64, tag = "15")]
     changed: u64,
+    #[prost(fixed64, tag = "620")]
+    created: u64,
 }
 
 #[derive(Clone, PartialEq, Message)]
@@ -104,6 +106,7 @@ pub(super) fn encode(role: &RoleDesc, changed: u64) -> Bytes {
         settings: role.settings.iter().map(setting).collect(),
         comment: role.comment.clone(),
         changed,
+        created: role.created,
     };
     let mut out = BytesMut::new();
     out.put_u8(RECORD);
@@ -149,6 +152,7 @@ fn record(name: &str, r: RoleRecord) -> (RoleDesc, u64) {
     };
     let role = RoleDesc {
         id: RoleId(r.id),
+        created: r.created,
         name: name.to_owned(),
         attributes,
         connection_limit: r.connection_limit,

@@ -134,6 +134,9 @@ pub struct RoleSetting {
 pub struct RoleDesc {
     /// Its oid, for ever; 0 while it is yet to be made.
     pub id: RoleId,
+    /// When it was made, in nanoseconds. That tells it from a dropped role of its name, whose id it may have. It is 0 for
+    /// roles from before `Gate::Sql6`.
+    pub created: u64,
     /// Its name.
     pub name: String,
     /// What it may do of itself.
@@ -157,6 +160,7 @@ impl RoleDesc {
     pub fn new(id: RoleId, name: &str, attributes: Attributes) -> Self {
         RoleDesc {
             id,
+            created: 0,
             name: name.to_owned(),
             attributes,
             connection_limit: -1,
@@ -210,7 +214,10 @@ impl RoleDesc {
 
     /// Whether a plan that was made for one of them, and what it was allowed, holds for the other.
     fn means_the_same(&self, other: &RoleDesc) -> bool {
-        self.attributes == other.attributes && self.name == other.name && self.ties() == other.ties()
+        self.created == other.created
+            && self.attributes == other.attributes
+            && self.name == other.name
+            && self.ties() == other.ties()
     }
 }
 

@@ -20,6 +20,7 @@ fn rows_are_read_as_they_were_written() {
             value: "1MB".into(),
         }],
         comment: Some("hers".into()),
+        created: 9,
         ..RoleDesc::new(RoleId(16_401), "ann", Attributes { login: true, ..Attributes::PLAIN })
     };
     assert_eq!(RoleDesc::decode_changed("ann", &role.encode(7)).unwrap(), (role, 7));

@@ -30,6 +30,7 @@ pub(super) fn addition(role: &RoleDesc, databases: &BTreeSet<u32>, is_cluster: b
 pub(super) fn with_addition(roles: &Roles, addition: &RoleDesc) -> Option<RoleDesc> {
     let RoleDesc {
         id,
+        created: _,
         name: _,
         attributes: _,
         connection_limit,
