@@ -212,7 +212,7 @@ fn apply(catalog: &CatalogSnapshot, notes: &mut Notes, g: &Granted) -> Result<()
             let default = initial_defaults(role, kind, is_database);
             let mut list = notes.defaults.remove(&(role, kind)).unwrap_or_else(|| default.clone());
             change(&mut list, g, role, catalog).map_err(dependents)?;
-            if list != default {
+            if !has_same_entries(&list, &default) {
                 notes.defaults.insert((role, kind), list);
             }
         }
@@ -223,6 +223,11 @@ fn apply(catalog: &CatalogSnapshot, notes: &mut Notes, g: &Granted) -> Result<()
 /// The default privileges that need no record. Those of a schema only add to those of its database.
 fn initial_defaults(role: RoleId, kind: Securable, is_database: bool) -> AccessList {
     if is_database { kind.default_list(role) } else { AccessList::default() }
+}
+
+/// An entry that is revoked and granted again has another place in its list.
+fn has_same_entries(one: &AccessList, other: &AccessList) -> bool {
+    one.0.len() == other.0.len() && one.0.iter().all(|entry| other.0.contains(entry))
 }
 
 /// Takes roles out of all access lists of a database and its objects.
@@ -260,7 +265,9 @@ pub(crate) fn forget_roles(
         }
         grants.retain(|part, list| *part == Part::Whole || !list.0.is_empty());
         notes.grants = grants;
-        notes.defaults.retain(|(of, kind), list| *list != initial_defaults(*of, *kind, is_database));
+        notes
+            .defaults
+            .retain(|(of, kind), list| !has_same_entries(list, &initial_defaults(*of, *kind, is_database)));
         notes.revocations += 1;
         catalog.annotated(id, notes)
     });
