@@ -244,7 +244,7 @@ fn has_role(role: Option<&Datum>, of: &Datum, text: &str, scope: Scope<'_>) -> R
             }
             ("member" | "usage" | "set", true) => who.may_admit(scope.snapshot, target),
             ("set", false) => who.may_become(scope.snapshot, target),
-            ("member", false) => who.is_superuser() || roles.closure(who.role, false).contains(&target),
+            ("member", false) => who.is_member(target) || roles.closure(who.role, false).contains(&target),
             ("usage", false) => who.is_member(target),
             _ => return Err(unrecognized(one.trim())),
         };
