@@ -66,12 +66,22 @@ pub(crate) struct Identity {
     pub(crate) role_changes: u64,
     /// Role names that the session uses, and that have been dropped or renamed since.
     lost_roles: Vec<Arc<str>>,
+    /// The roles that the session has made since `roles` last changed.
+    made_roles: Vec<String>,
     authority: Option<CachedAuthority>,
 }
 
 impl Identity {
     pub(crate) fn new(user: Arc<str>, is_unlisted: bool, roles: Arc<Roles>) -> Self {
-        Identity { user, is_unlisted, roles, role_changes: 0, lost_roles: Vec::new(), authority: None }
+        Identity {
+            user,
+            is_unlisted,
+            roles,
+            role_changes: 0,
+            lost_roles: Vec::new(),
+            made_roles: Vec::new(),
+            authority: None,
+        }
     }
 
     /// The privileges of `role`, computed again if the role or the catalog has changed.
@@ -105,7 +115,11 @@ impl Identity {
         }
         let effective = settings.effective().into_owned();
         for name in [&self.user, &effective.session_user, &effective.role] {
-            let id = |roles: &Roles| roles.named(name).map(|role| (role.id, role.created));
+            // A block may replace a role, and then become the new one.
+            let is_own = self.made_roles.iter().any(|made| made.as_str() == &**name);
+            let id = |roles: &Roles| {
+                roles.named(name).map(|role| (role.id, if is_own { 0 } else { role.created }))
+            };
             if id(&self.roles).is_some_and(|before| id(now) != Some(before))
                 && !self.lost_roles.contains(name)
             {
@@ -114,6 +128,17 @@ impl Identity {
         }
         self.roles = now.clone();
         self.role_changes += 1;
+        self.made_roles.clear();
+    }
+
+    /// Notes the role that a statement of this session has made.
+    pub(crate) fn note_made(&mut self, ddl: &Ddl) {
+        if let Ddl::Roles(changes) = ddl {
+            self.made_roles.extend(changes.iter().filter_map(|change| match change {
+                RoleChange::Create { role, .. } => Some(role.name.clone()),
+                _ => None,
+            }));
+        }
     }
 
     /// True if none of the session's roles was dropped or renamed, so that their names identify them in `now`.

@@ -203,6 +203,7 @@ impl Session {
             self.client.cancel.reset();
             outcome
         };
+        self.client.identity.note_made(ddl);
         self.client.send_warnings(sink);
         for notice in &outcome.notices {
             let notice = SqlError::new(SqlState::SUCCESSFUL_COMPLETION, notice.clone());
