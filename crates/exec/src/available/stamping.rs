@@ -31,6 +31,12 @@ impl MergedColumn {
     pub(super) fn combines(&self) -> bool {
         !matches!(self.rule, MergeRule::Last | MergeRule::Siblings)
     }
+
+    /// An assignment counts even if the value stays, because it must win over earlier writes and replace siblings.
+    fn is_written(&self, old: Option<&[Datum]>, new: &[Datum], assigned: &[usize]) -> bool {
+        let at = self.ordinal;
+        old.map_or(!new[at].is_null(), |old| assigned.contains(&at) || !same_value(&old[at], &new[at]))
+    }
 }
 
 /// The layout of an available table.
@@ -74,8 +80,16 @@ impl Stamping {
         })
     }
 
-    /// Sorts the sets of a new or changed row, and stamps it. An assignment counts even if the value stays, because it
-    /// must win over earlier writes and replace siblings.
+    /// Sorts the sets that a statement gives a new or changed row.
+    pub(crate) fn sort_sets(&self, old: Option<&[Datum]>, new: &mut [Datum], assigned: &[usize]) {
+        for column in self.columns.iter().filter(|column| column.rule == MergeRule::Set) {
+            if column.is_written(old, new, assigned) {
+                new[column.ordinal] = merge_sets(&Datum::Null, &new[column.ordinal], &Datum::Null);
+            }
+        }
+    }
+
+    /// Stamps a new or changed row, which has its generated columns already.
     pub(crate) fn stamp(
         &self,
         stmt: &Statement,
@@ -99,17 +113,10 @@ impl Stamping {
                 intent.leave(self.key_values(old), stamps.born.contains(&OPEN));
             }
         }
-        for column in &self.columns {
-            let (at, value) = (column.ordinal, &mut new[column.ordinal]);
-            if old.map_or(value.is_null(), |old| !assigned.contains(&at) && same_value(&old[at], value)) {
-                continue;
-            }
-            if column.rule == MergeRule::Set {
-                *value = merge_sets(&Datum::Null, value, &Datum::Null);
-            }
+        for column in self.columns.iter().filter(|column| column.is_written(old, new, assigned)) {
             stamps.assign(column.id, stamp);
             if let Some(old) = old {
-                intent.assign(column, &old[at]);
+                intent.assign(column, &old[column.ordinal]);
             }
         }
         if let Some(moved) = moved {

@@ -605,12 +605,15 @@ impl TableWriter {
         new: &mut [Datum],
         assigned: impl IntoIterator<Item = usize>,
     ) -> Result<()> {
-        if let Some(stamping) = &self.stamping {
-            stamping.stamp(stmt, old, new, &Vec::from_iter(assigned))?;
-        } else {
+        let Some(stamping) = &self.stamping else {
             self.complete_by_writer(stmt, old, new, assigned)?;
-        }
-        self.complete(new)
+            return self.complete(new);
+        };
+        // Generated columns read the sorted sets, and the stamps depend on a key that may be generated.
+        let assigned = Vec::from_iter(assigned);
+        stamping.sort_sets(old, new, &assigned);
+        self.complete(new)?;
+        stamping.stamp(stmt, old, new, &assigned)
     }
 
     /// The `assigned` ordinals, plus the generated columns and the stamps.
