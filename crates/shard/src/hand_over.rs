@@ -9,7 +9,16 @@ use meridian_types::NodeId;
 
 use crate::leader::{HandingOver, Phase, Txn};
 use crate::replica::{Replica, Step};
-use crate::{RequestId, Response, ShardError};
+use crate::{Request, RequestId, Response, ShardError};
+
+impl HandingOver {
+    /// True if the request is left to the successor. The hand-over waits for votes, so it must take their outcomes.
+    pub(crate) fn refuses(&self, request: &Request) -> bool {
+        let ends_vote =
+            matches!(request, Request::Conclude { .. } | Request::Resolve { .. } | Request::Rollback { .. });
+        self.sent || !ends_vote
+    }
+}
 
 impl Replica {
     /// True if this replica leads, and `node` has enough of the log to take over.

@@ -461,7 +461,7 @@ impl Replica {
             let leader = hint.filter(|node| *node != self.config.paxos.node);
             return cx.reply(id, Err(ShardError::NotLeader { group: self.state.group, leader }));
         };
-        if let Some(handing_over) = &leader.handing_over {
+        if let Some(handing_over) = leader.handing_over.as_ref().filter(|h| h.refuses(&request)) {
             let leader = Some(handing_over.to);
             return cx.reply(id, Err(ShardError::NotLeader { group: self.state.group, leader }));
         }

@@ -5,7 +5,9 @@ use std::sync::Arc;
 use bytes::Bytes;
 use futures::executor::block_on;
 use meridian_rpc::{Call, CallError, ShardClient};
-use meridian_shard::{LockMode, ReadMode, ReadOp, Request, Response, ShardError, WaitPolicy};
+use meridian_shard::{
+    LockMode, Outcome, ReadMode, ReadOp, ReadSet, Request, Response, ShardError, TxnRef, WaitPolicy, Write,
+};
 use meridian_storage::{CrashPoint, Family, Reader};
 use meridian_types::{GroupId, Timestamp};
 
@@ -100,6 +102,50 @@ fn leadership_is_handed_over_on_request() {
     let after = cluster.commit(0, GROUP, &[write("a", "2")]);
     assert!(after > before);
     assert_eq!(cluster.read(2, 1, GROUP, ReadMode::Strong, "a"), Ok(value("2")));
+}
+
+/// A transaction that has locked `k` at node 0 and has voted there, with its least timestamp.
+fn voter(cluster: &mut Cluster, k: &str, writes: Vec<Write>) -> (TxnRef, Timestamp) {
+    let txn = cluster.txn(0);
+    let mode =
+        ReadMode::Locking { txn, mode: LockMode::Exclusive, wait: WaitPolicy::Wait, below_layer: None };
+    assert_eq!(cluster.read(0, 0, GROUP, mode, k), Ok(None));
+    let prepare = Request::Prepare {
+        txn,
+        writes,
+        staged_chunks: 0,
+        coordinator: key("zz"),
+        max_ts: Timestamp::MAX,
+        since: Timestamp::MAX,
+        participants: Vec::new(),
+        reads: ReadSet::default(),
+        is_prompt: false,
+        is_exact: false,
+    };
+    let answer = block_on(cluster.node(0).call(node_id(0), GROUP, prepare));
+    let Ok(Response::Voted(vote)) = answer else { panic!("the prepare was answered by {answer:?}") };
+    (txn, vote.prepare_ts)
+}
+
+#[test]
+fn a_hand_over_takes_the_outcomes_of_the_votes_that_it_waits_for() {
+    let mut cluster = Cluster::new(NodeOptions::default());
+    cluster.commit(0, GROUP, &[write("z", "1")]);
+    let (reader, read_at) = voter(&mut cluster, "a", Vec::new());
+    let (loser, _) = voter(&mut cluster, "b", Vec::new());
+    let (writer, at) = voter(&mut cluster, "c", vec![write("c", "1")]);
+    cluster.await_caught_up(1, GROUP);
+    let transfer = cluster.node(0).call(node_id(0), GROUP, Request::TransferLeader { to: node_id(1) });
+    for end in [
+        Request::Resolve { id: reader.id, outcome: Outcome::Committed(read_at), key: None },
+        Request::Rollback { id: loser.id },
+        Request::Conclude { id: writer.id, at, key: key("c"), others: Vec::new() },
+    ] {
+        assert_eq!(block_on(cluster.node(0).call(node_id(0), GROUP, end)), Ok(Response::Done));
+    }
+    assert_eq!(block_on(transfer), Ok(Response::Done));
+    cluster.await_leader(1, GROUP);
+    assert_eq!(cluster.read(2, 1, GROUP, ReadMode::Strong, "c"), Ok(value("1")));
 }
 
 fn split(cluster: &mut Cluster) -> GroupId {
