@@ -9,7 +9,7 @@ use meridian_kv_api::{
     ClockInfo, ClockSourceInfo, Cuts, EpsilonInfo, FragmentPage, FragmentRequest, KvError, NodeInfo,
     SessionStatus, Signal, Usage,
 };
-use meridian_member::health::Seen;
+use meridian_member::health::{Seen, has_just_restarted};
 use meridian_rpc::admin::{AdminError, CatalogNews, NO_REPLICAS, NodeAddress, NodeStatus};
 use meridian_shard::beats::Room;
 use meridian_shard::{LockStatus, ReplicaStatus};
@@ -64,6 +64,11 @@ impl PeerNodes {
 /// True if a node's disk and links allow it to take replicas and leadership.
 fn is_well(status: &meridian_rpc::admin::NodeStatus) -> bool {
     !status.disk_failed && !status.disk.is_unfit && status.disk.room == Room::Ample && !status.links.is_unfit
+}
+
+/// A hand-over to any other node may leave a shard without a leader for a lease length.
+fn is_fit_to_lead(status: &NodeStatus) -> bool {
+    !status.draining && is_well(status) && status.clock.interval.is_some() && !has_just_restarted(status)
 }
 
 /// A status that comes in time, and not from another node at the same address.
@@ -207,10 +212,31 @@ impl NodeAdmin for PeerNodes {
 
     async fn may_lead(&self, node: NodeId) -> Result<bool, KvError> {
         let status = self.peer(node)?.node_status(NO_REPLICAS).await.map_err(unavailable)?;
-        Ok(!status.draining && is_well(&status) && status.clock.interval.is_some())
+        Ok(is_fit_to_lead(&status))
     }
 
     async fn publish_catalog(&self, node: NodeId, news: CatalogNews) -> Result<(), KvError> {
         self.peer(node)?.publish_catalog(news).await.map_err(unavailable)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use meridian_member::health::SETTLED_AFTER_NS;
+    use meridian_types::Timestamp;
+
+    use super::*;
+
+    #[test]
+    fn a_restarted_node_gets_no_leadership_until_it_votes() {
+        let is_fit = |starts: u64, uptime_ns: u64| {
+            let mut status = NodeStatus { uptime_ns, ..NodeStatus::default() };
+            status.node.starts = starts;
+            status.clock.interval = Some((Timestamp::ZERO, Timestamp::ZERO));
+            is_fit_to_lead(&status)
+        };
+        assert!(!is_fit(2, 0));
+        assert!(is_fit(2, SETTLED_AFTER_NS));
+        assert!(is_fit(1, 0), "a new node has forgotten no votes");
     }
 }

@@ -30,7 +30,7 @@ pub use autonomy::stands_alone;
 pub use background::troubles;
 pub use disks::unfit_disk;
 pub use outages::{catalog_span, vouches_for_catalog};
-pub use quorums::SETTLED_AFTER_NS;
+pub use quorums::{SETTLED_AFTER_NS, has_just_restarted};
 pub use shards::{rising_writes, too_few_votes};
 
 /// The sources of alerts, in the order in which an operator reads them.

@@ -14,6 +14,11 @@ use crate::SYSTEM_GROUP;
 /// A node that has started grants no lease for a lease length. Were another one stopped meanwhile, no shard would have a leader.
 pub const SETTLED_AFTER_NS: u64 = 2 * limits::LEASE.as_nanos();
 
+/// True while a node may still abstain from lease votes, even those for itself.
+pub fn has_just_restarted(status: &NodeStatus) -> bool {
+    status.node.starts > 1 && status.uptime_ns < SETTLED_AFTER_NS
+}
+
 fn voters(shard: &ReplicaStatus) -> Vec<NodeId> {
     shard.descriptor.replicas.iter().filter(|(_, kind)| kind.votes()).map(|(node, _)| *node).collect()
 }
@@ -49,7 +54,7 @@ impl<'a> Census<'a> {
                 shard.is_leader && !self.sound.contains(&(node, shard.descriptor.group)),
                 "lacks a sound replica",
             ),
-            (status.node.starts > 1 && status.uptime_ns < SETTLED_AFTER_NS, "has just restarted"),
+            (has_just_restarted(status), "has just restarted"),
         ];
         reasons.into_iter().find_map(|(holds, reason)| holds.then_some(reason))
     }
