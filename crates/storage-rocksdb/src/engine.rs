@@ -503,9 +503,7 @@ impl Engine for RocksEngine {
     }
 
     fn needs_reopening(&self) -> bool {
-        self.health.needs_reopening()
-            && self.space.look().room == Room::Ample
-            && space::takes_more(&self.path)
+        self.health.is_stuck(|| self.space.look().room == Room::Ample) && space::takes_more(&self.path)
     }
 }
 

@@ -4,6 +4,7 @@
 //! |---|---|---|
 //! | the device is full | refuses writes, looks every 5 s whether there is room, and goes on | is full |
 //! | a quota is used up | refuses every later write | is full; needs to be opened again when there is room |
+//! | the device is full when the write-ahead log needs a new file | the same | the same |
 //! | no file can be opened | the same | fails |
 //! | anything else, on a synced write | the same | fails |
 //!
@@ -12,7 +13,7 @@
 
 use std::io;
 use std::sync::LazyLock;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 
 use meridian_storage::StorageError;
 use rustix::io::Errno;
@@ -87,6 +88,10 @@ pub(crate) fn io_error(error: io::Error) -> StorageError {
     }
 }
 
+/// RocksDB's error does not say whether it will go on. It will not, if the device has had room at so many looks in a row.
+/// They come once a second, so this leaves time for several of its attempts, each with a flush.
+const LOOKS_MAX: u32 = 30;
+
 /// What an engine's writes have come to.
 #[derive(Default)]
 pub(crate) struct Health {
@@ -96,6 +101,8 @@ pub(crate) struct Health {
     stopped: AtomicBool,
     /// It has met one in a way that it does not come back from.
     needs_reopening: AtomicBool,
+    /// The looks in a row that have found room, and RocksDB still stopped.
+    looks: AtomicU32,
 }
 
 impl Health {
@@ -109,6 +116,15 @@ impl Health {
 
     pub(crate) fn needs_reopening(&self) -> bool {
         self.needs_reopening.load(Ordering::Acquire)
+    }
+
+    /// True if RocksDB will not go on by itself, although the device has room. Each call is one look.
+    pub(crate) fn is_stuck(&self, has_room: impl FnOnce() -> bool) -> bool {
+        if (self.is_stopped() || self.needs_reopening()) && has_room() {
+            return self.needs_reopening() || self.looks.fetch_add(1, Ordering::Relaxed) >= LOOKS_MAX;
+        }
+        self.looks.store(0, Ordering::Relaxed);
+        false
     }
 
     /// Fails where no write may succeed.
@@ -128,6 +144,7 @@ impl Health {
             Ok(()) => {
                 if self.stopped.load(Ordering::Relaxed) {
                     self.stopped.store(false, Ordering::Release);
+                    self.looks.store(0, Ordering::Relaxed);
                     tracing::info!("the disk has room again: the engine writes");
                 }
                 return Ok(());
@@ -199,6 +216,17 @@ mod tests {
         assert!(health.note(Err(no_space(Errno::DQUOT)), true).is_err());
         assert!(health.needs_reopening() && !health.has_failed());
         assert!(matches!(health.check(), Err(StorageError::NoSpace { .. })));
+    }
+
+    #[test]
+    fn an_engine_is_stuck_only_if_it_stays_stopped_beside_room() {
+        let health = Health::default();
+        let is_patient = || (0..LOOKS_MAX).all(|_| !health.is_stuck(|| true));
+        assert!(health.note(Err(no_space(Errno::NOSPC)), true).is_err());
+        assert!(is_patient() && !health.is_stuck(|| false) && is_patient());
+        assert!(health.note(Ok(()), true).is_ok());
+        assert!(health.note(Err(no_space(Errno::NOSPC)), true).is_err());
+        assert!(is_patient() && health.is_stuck(|| true));
     }
 
     #[test]

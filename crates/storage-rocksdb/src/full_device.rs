@@ -11,11 +11,10 @@ use crate::{Options, RocksEngine, SharedCache};
 struct Device(PathBuf);
 
 impl Device {
-    fn mount(name: &str, size: &str) -> Option<Device> {
+    fn mount(name: &str, limits: &str) -> Option<Device> {
         let path = std::env::temp_dir().join(format!("meridian-{name}-{}", std::process::id()));
         std::fs::create_dir_all(&path).unwrap();
-        let size = format!("size={size}");
-        let mounted = Command::new("mount").args(["-t", "tmpfs", "-o", &size, "tmpfs"]).arg(&path).output();
+        let mounted = Command::new("mount").args(["-t", "tmpfs", "-o", limits, "tmpfs"]).arg(&path).output();
         if !mounted.is_ok_and(|out| out.status.success()) {
             let reason = "a small file system can't be mounted here (needs root)";
             assert!(std::env::var_os("MERIDIAN_NO_SKIPS").is_none(), "no test may be skipped: {reason}");
@@ -52,6 +51,17 @@ fn copy(from: &Path, to: &Path) {
     }
 }
 
+/// No room is kept back, and no file of the log is there beforehand to be overwritten.
+fn without_reserves() -> Options {
+    Options {
+        reserve_bytes: 0,
+        ballast: false,
+        wal_ahead_bytes: 0,
+        wal_recycled: 0,
+        ..Options::log(SharedCache::new(8 << 20))
+    }
+}
+
 fn put(engine: &RocksEngine, i: u32) -> Result<(), StorageError> {
     let mut batch = WriteBatch::new();
     batch.put(Family::Log, i.to_be_bytes().to_vec(), vec![i as u8; 3_000]);
@@ -62,16 +72,9 @@ fn put(engine: &RocksEngine, i: u32) -> Result<(), StorageError> {
 /// not end it, and what a crash leaves afterwards is no damage.
 #[test]
 fn an_engine_goes_on_after_a_full_device_and_opens_after_a_crash() {
-    let Some(device) = Device::mount("full-device", "96m") else { return };
+    let Some(device) = Device::mount("full-device", "size=96m") else { return };
     let folder = device.0.join("log");
-    // No file of the log is there beforehand to be overwritten.
-    let options = Options {
-        reserve_bytes: 0,
-        ballast: false,
-        wal_ahead_bytes: 0,
-        wal_recycled: 0,
-        ..Options::log(SharedCache::new(8 << 20))
-    };
+    let options = without_reserves();
     let engine = RocksEngine::open(&folder, &options).unwrap();
     (0..100).for_each(|i| put(&engine, i).unwrap());
     let mut next = 100;
@@ -104,4 +107,25 @@ fn an_engine_goes_on_after_a_full_device_and_opens_after_a_crash() {
         drop(again);
         std::fs::remove_dir_all(crashed).unwrap();
     }
+}
+
+/// The device has no inode left. An encrypted log fails in the same way without room for its header.
+#[test]
+fn an_engine_that_could_not_begin_a_log_asks_to_be_opened_again() {
+    let Some(device) = Device::mount("no-inodes", "size=96m,nr_inodes=64") else { return };
+    let (folder, others) = (device.0.join("log"), device.0.join("others"));
+    let engine = RocksEngine::open(&folder, &without_reserves()).unwrap();
+    put(&engine, 0).unwrap();
+    std::fs::create_dir(&others).unwrap();
+    assert!((0..64).any(|i| std::fs::File::create(others.join(i.to_string())).is_err()));
+    assert!(engine.db().flush_cf(engine.handle(Family::Log)).is_err());
+    assert!(matches!(put(&engine, 1), Err(StorageError::NoSpace { .. })));
+    assert!(!(0..100).any(|_| engine.needs_reopening()), "a new engine would fail too");
+
+    std::fs::remove_dir_all(others).unwrap();
+    assert!((0..100).any(|_| engine.needs_reopening()));
+    drop(engine);
+    let engine = RocksEngine::open(&folder, &without_reserves()).unwrap();
+    assert!(engine.get(Family::Log, &0u32.to_be_bytes()).unwrap().is_some());
+    put(&engine, 1).unwrap();
 }

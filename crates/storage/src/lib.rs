@@ -325,7 +325,8 @@ pub trait Engine: Reader {
         false
     }
 
-    /// True when the engine would work again if it was opened anew, and will not by itself.
+    /// True when the engine would work again if it was opened anew, and will not by itself. The owner asks once a
+    /// second while room is short, and an engine may count the calls.
     fn needs_reopening(&self) -> bool {
         false
     }
