@@ -21,6 +21,7 @@ const WARNING: &str = "Rows in these ranges may be missing, have older values, o
                        Other replicas will copy them. Run this on one node, and check the tables afterwards.";
 
 const WARNING_OF_WRITES: &str = "Any row that was written shortly before the node stopped may be missing or older.\n\
+                                 A shard that has lost thousands of writes stays unavailable, and needs a restore.\n\
                                  Other replicas will not copy that: a node with sound peers needs only a start.";
 
 fn describe(Hole { family, span }: &Hole) -> String {
