@@ -248,7 +248,9 @@ impl Binder<'_> {
         if let ast::Expr::Identifier(i) = strip_nested(e) {
             let name = name_of(i);
             let since = self.findings.as_ref().map_or(0, |findings| findings.begin());
-            let here = Scope { parent: None, from: scope.from.clone(), ..Scope::default() };
+            let mut here = Scope { parent: None, from: scope.from.clone(), ..Scope::default() };
+            // The name of a table comes behind those of the output columns.
+            here.from.columns.retain(|entry| !scope.from.is_table_name(entry));
             if let Some(found) = self.find_column(&here, &name, pos(i.span))? {
                 if let Some(findings) = &mut self.findings {
                     let choices = findings.end(since);

@@ -125,6 +125,23 @@ impl FromScope {
         })
     }
 
+    /// `true` if an entry of `columns` only lets the name of a function's table stand for its value.
+    pub(super) fn is_table_name(&self, (column, table): &(ScopeColumn, usize)) -> bool {
+        let is_of =
+            |table: &ScopeTable| table.alias == column.name && super::row::only_value(table).is_some();
+        column.hidden && self.tables.get(*table).is_some_and(is_of)
+    }
+
+    /// `true` if a table has a column of this name. A routine's variables do not count.
+    fn has_column(&self, name: &str) -> bool {
+        self.columns.iter().any(|entry| {
+            *entry.0.name == *name
+                && !self.tables[entry.1].invisible
+                && !matches!(entry.0.expr, Expr::Param { .. })
+                && !self.is_table_name(entry)
+        })
+    }
+
     /// Combines two scopes. Fails with 42712 if they share a table alias.
     pub(crate) fn join(self, other: FromScope) -> Result<FromScope> {
         for t in &other.tables {
@@ -165,9 +182,14 @@ impl Binder<'_> {
         // A table of a subquery may have got a column of that name since.
         let mut joins = std::iter::successors(Some(scope).filter(|_| is_merged), |s| s.parent);
         let mut level = joins.find(|s| s.from.merges(name)).or(Some(scope));
+        let is_column = || std::iter::successors(Some(scope), |s| s.parent).any(|s| s.from.has_column(name));
         while let Some(s) = level {
             let mut found: Option<&(ScopeColumn, usize)> = None;
             for c in s.from.columns.iter().filter(|(c, t)| *c.name == *name && !s.from.tables[*t].invisible) {
+                // A column of any enclosing query comes before a table's name.
+                if s.from.is_table_name(c) && is_column() {
+                    continue;
+                }
                 match found {
                     Some(_) if !is_merged => return Err(ambiguous(name, position)),
                     Some((first, _)) if first.expr.as_column().is_none() => {}
