@@ -629,7 +629,11 @@ pub(super) fn call_with_names<'f>(
                     name: ast::Expr::Identifier(name),
                     arg: FunctionArgExpr::Expr(e),
                     ..
-                } => args.push((Some((name_of(name), pos(name.span))), e)),
+                } => {
+                    let (value, is_variadic) = super::arguments::without_variadic(vec![e]);
+                    call.variadic |= is_variadic;
+                    args.push((Some((name_of(name), pos(name.span))), value[0]));
+                }
                 _ => return Err(SqlError::unsupported("this form of argument").at(at)),
             }
         }

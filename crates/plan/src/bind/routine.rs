@@ -146,6 +146,9 @@ impl Binder<'_> {
         let chosen =
             chosen.or_else(|| self.resolver.chosen_routine(name, given, is_variadic).transpose()).transpose();
         let Some(mut desc) = chosen.at(at)? else { return Ok(None) };
+        if is_variadic && given.iter().any(|(name, _)| name.is_some()) {
+            self.check_stored_call("VARIADIC before a named argument", at)?;
+        }
         if !is_call && let Some(made) = self.made_with_defaults(desc.head.id, given, is_variadic)? {
             desc = made;
         }

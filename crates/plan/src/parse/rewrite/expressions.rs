@@ -186,3 +186,14 @@ pub(super) fn frame_bound(tokens: &mut Vec<TokenWithSpan>, at: usize) {
         tokens.insert(first, TokenWithSpan { token: Token::LParen, span });
     }
 }
+
+/// `f(VARIADIC a => b)`: the word goes before the value, where it stands in an argument without a name.
+pub(super) fn name_before_variadic(tokens: &mut [TokenWithSpan]) {
+    for at in 2..tokens.len() {
+        if matches!(tokens[at].token, Token::RArrow | Token::Assignment)
+            && is_word(&tokens[at - 2].token, "VARIADIC")
+        {
+            tokens[at - 2..=at].rotate_left(1);
+        }
+    }
+}

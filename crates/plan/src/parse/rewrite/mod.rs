@@ -31,6 +31,7 @@
 //! | | `substring(a SIMILAR b ESCAPE c)` | `substring(a FROM b FOR c)` |
 //! | | `substring(a FOR 2 FROM 1)` | `substring(a FROM 1 FOR 2)` |
 //! | | `trim(LEADING FROM a)` | `trim(LEADING a)` |
+//! | | `f(VARIADIC a => b)` | `f(a => VARIADIC b)` |
 //! | | `normalize(a, NFC)` | `normalize(a, 'NFC')` |
 //! | | `pg_catalog.substring(a, 1)` | the same, without a key word |
 //! | | `ORDER BY a USING OPERATOR(pg_catalog.<)` | `ORDER BY a USING <` |
@@ -103,6 +104,7 @@ pub(super) fn for_sqlparser(
     source: &str,
     clauses: &mut ExtraClauses,
 ) -> Result<()> {
+    expressions::name_before_variadic(tokens);
     names::demote(tokens);
     select::expand_table(tokens);
     from::drop_stars(tokens);
