@@ -65,9 +65,17 @@ impl Binder<'_> {
                 collations.resize(all_outputs.len(), Vec::new());
                 collations.extend(names);
             }
+            if call.variadic {
+                self.check_stored_call("VARIADIC in ROWS FROM", call.position)?;
+            }
             let list = plain.as_ref().or(own.as_ref()).or(shared);
-            let (function, args, outputs) =
-                self.function_columns(&call.name, (&call.args, &call.names), list, cx, call.position)?;
+            let (function, args, outputs) = self.function_columns(
+                &call.name,
+                (&call.args, &call.names, call.variadic),
+                list,
+                cx,
+                call.position,
+            )?;
             let (function, args) = match function {
                 SetFunction::Scalar(value) => {
                     self.check_stored_syntax("a function that yields no rows in ROWS FROM")?;

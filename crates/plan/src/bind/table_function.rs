@@ -177,7 +177,7 @@ impl Binder<'_> {
         let earlier = self.findings.as_ref().map_or(0, |findings| findings.pending_results());
         let (function, args, mut outputs) = match name {
             _ if is_rows_from(name) => self.side_by_side(args, alias, &mut collations, &mut cx)?,
-            _ => self.function_columns(written, (args, names), alias, &mut cx, at)?,
+            _ => self.function_columns(written, (args, names, false), alias, &mut cx, at)?,
         };
         let bare = alias.map(|a| ast::TableAlias {
             columns: a
@@ -342,18 +342,19 @@ impl Binder<'_> {
         }
     }
 
-    /// The same in FROM, where the fields of composite values are columns.
+    /// The same in FROM, where the fields of composite values are columns. `was_variadic`: the caller has taken that
+    /// word off the last argument.
     pub(super) fn function_columns(
         &mut self,
         name: &str,
-        (args, names): (&[&ast::Expr], &[Option<String>]),
+        (args, names, was_variadic): (&[&ast::Expr], &[Option<String>], bool),
         alias: Option<&ast::TableAlias>,
         cx: &mut Cx<'_, '_>,
         at: u32,
     ) -> Result<Rows> {
         let since = self.findings.as_ref().map_or(0, |findings| findings.begin());
         self.note_shadow(name);
-        let rows = self.columns_of_call(name, (args, names), alias, cx, at);
+        let rows = self.columns_of_call(name, (args, names, was_variadic), alias, cx, at);
         if let Some(findings) = &mut self.findings {
             let choices = findings.end(since);
             findings.note_call(at, args, choices);
@@ -364,7 +365,7 @@ impl Binder<'_> {
     fn columns_of_call(
         &mut self,
         name: &str,
-        (args, names): (&[&ast::Expr], &[Option<String>]),
+        (args, names, was_variadic): (&[&ast::Expr], &[Option<String>], bool),
         alias: Option<&ast::TableAlias>,
         cx: &mut Cx<'_, '_>,
         at: u32,
@@ -372,7 +373,7 @@ impl Binder<'_> {
         let (args, is_variadic) = super::arguments::without_variadic(args.to_vec());
         let bound = args.iter().map(|a| Ok((self.expr(a, cx)?, position(a)))).collect::<Result<_>>()?;
         let (mut function, mut args, mut outputs) =
-            self.function_rows(name, bound, (&args, names, is_variadic), alias, at)?;
+            self.function_rows(name, bound, (&args, names, is_variadic || was_variadic), alias, at)?;
         if let Some(rows) = self.defined_rows(name, (&function, &args[..], &outputs[..]), alias, at)? {
             if let Some(findings) = &mut self.findings {
                 findings.note_result(None, rows.2.len());
