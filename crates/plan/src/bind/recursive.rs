@@ -127,6 +127,9 @@ impl Binder<'_> {
         if !all {
             types.iter().enumerate().try_for_each(|(i, t)| needs_equality(t, base_position(left, i)))?;
         }
+        if let Some(findings) = &mut self.findings {
+            findings.note_operand(right, &types);
+        }
         let step_cols = self.convert(&mut step, &types, step_at)?;
         let cols = self.draft.new_cols(types.len());
         self.collate_recursion(name, [&base.columns, &step.columns], &cols, all)?;
