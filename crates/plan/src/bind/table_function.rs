@@ -239,8 +239,16 @@ impl Binder<'_> {
             let is_null = Expr::IsNull { input: Box::new(checked), negated: false };
             Expr::IsNull { input: Box::new(is_null), negated: true }
         });
-        let row_type = match &function {
-            SetFunction::Routine(routine) if !ordinality => super::row::type_column(&routine.result),
+        // Stored definitions keep the anonymous rows that all releases give them.
+        let keeps_type = !ordinality
+            && alias.is_none_or(|alias| alias.columns.is_empty())
+            && self.findings.is_none()
+            && !self.resolver.reads_stored_text();
+        let typed = |ty: DataType| super::row::type_column(&ty).filter(|_| keeps_type && !ty.is_domain());
+        let row_type = match (&function, args.as_slice()) {
+            (SetFunction::Routine(routine), _) if !ordinality => super::row::type_column(&routine.result),
+            (SetFunction::Given(_), [rows]) => rows.ty().element().and_then(typed),
+            (SetFunction::JsonRecords { .. }, [base, ..]) => typed(base.ty()),
             _ => None,
         };
         let inlined = match &function {
