@@ -203,7 +203,11 @@ impl Series {
             let span = window.index.starting_at(wanted.start().clone());
             ScanRequest { span, reverse: false, limit: window.rows, locking: Locking::PLAIN }
         };
-        let page = Box::pin(read::page_within(snapshot, &request, WINDOW_BYTES.get())).await?;
+        let page = match Box::pin(read::page_within(snapshot, &request, WINDOW_BYTES.get())).await {
+            // The damage may lie beyond the wanted keys, which only a read of those can tell.
+            Err(KvError::Damaged { .. }) => return Ok(None),
+            page => page?,
+        };
         PAUSE_MIN.note_crossing();
         if page.rows.len() >= WINDOW_ROWS_MIN.get() {
             WINDOW_ROWS_MIN.note_crossing();

@@ -79,7 +79,11 @@ async fn sweep<R: Reader>(
     {
         let span = spans[first].hull(&spans[last]);
         let scan = ScanRequest { span, reverse: false, limit, locking: request.locking };
-        let page = read::page_within(reader, &scan, *room).await?;
+        let page = match read::page_within(reader, &scan, *room).await {
+            // The damage may lie between the spans, or beyond their first pages.
+            Err(KvError::Damaged { .. }) => break,
+            page => page?,
+        };
         *room = room.saturating_sub(page.rows.bytes());
         if page.rows.len() >= FIRST_ROWS.get() {
             FIRST_ROWS.note_crossing();

@@ -7,6 +7,7 @@ use meridian_kv_api::{
     Batching, Kv, KvError, KvTxn, KvWrite, Locking, ReadWriteOptions, Reads, RetryReason, ScanRequest,
     SpansRequest,
 };
+use meridian_shard::ShardError;
 use meridian_types::{Key, Span};
 
 use super::fake::*;
@@ -50,6 +51,25 @@ async fn a_loop_of_reads_stays_at_its_node_and_reads_ahead() {
     }
     let [local, leader] = reads(&fake);
     assert!(local < 40 && leader <= 2, "{local}, {leader}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn damage_beside_the_wanted_rows_fails_no_read() {
+    let (fake, gateway) = warm_cluster().await;
+    store(&fake, &gateway, (0..100).map(|id| key(&[2 * id, 0])), Some("x")).await;
+    let txn = batching(&gateway, Reads::Proved);
+    let (window, sweep) = (")x32", ")x128");
+    for scan in [window, sweep] {
+        fake.answer(scan, Err(ShardError::Damaged { key: key(&[61]) }));
+    }
+    for id in 0..30 {
+        assert_eq!(txn.get(key(&[2 * id, 0]), Locking::PLAIN).await, Ok(Some(v("x"))));
+    }
+    assert!(fake.trace().contains(window));
+    let spans = (0..100).map(|id| Span::prefix(&key(&[2 * id]))).collect();
+    let request = SpansRequest { spans, reverse: false, limit: 5, locking: Locking::PLAIN };
+    assert!(txn.scan_spans(request).await.unwrap().iter().all(|page| page.rows.len() == 1));
+    assert!(fake.trace().contains(sweep));
 }
 
 #[tokio::test(start_paused = true)]
