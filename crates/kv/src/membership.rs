@@ -25,6 +25,8 @@ use crate::urgency::Urgency;
 
 /// How long a new voter may take to get the data. Whoever asked for it may give up earlier, and ask again.
 pub(crate) const CATCH_UP_WITHIN: Duration = Duration::from_secs(3_600);
+/// While a change waits, its shard is asked this often whether it has a leader.
+const PROBE_EVERY: Duration = Duration::from_secs(5);
 
 pub(crate) fn refuse<T>(detail: String) -> Result<T, KvError> {
     Err(KvError::Unavailable { detail })
@@ -237,6 +239,22 @@ impl ClusterAdmin {
         ))
     }
 
+    /// Resolves once a shard has had no leader for as long as a statement would wait. The time limit of a change is that
+    /// of a new voter's copy, and much too long for this.
+    async fn loss_of_quorum(&self, descriptor: &ShardDescriptor) -> KvError {
+        let (core, probe) = (&self.gateway.core, || Request::Heartbeat { ids: Vec::new() });
+        // A shard of its own, so that the probe does not queue behind the change's search.
+        let shard = Shard::new(descriptor.clone(), None);
+        loop {
+            tokio::time::sleep(PROBE_EVERY).await;
+            let answer = core.ask(&shard, &mut Tries::new(), Resend::Always, &probe).await;
+            if let Err(Failure::GaveUp(KvError::Unavailable { detail })) = answer {
+                let detail = format!("the members of group {} can't be changed: {detail}", descriptor.group);
+                return KvError::Unavailable { detail };
+            }
+        }
+    }
+
     /// One change in the log of a shard that still is as described, and then in the map; false where it has to be decided anew.
     /// A leader that would lose its own vote hands over instead.
     pub(crate) async fn try_change(
@@ -250,7 +268,12 @@ impl ClusterAdmin {
         self.check_quorum(&shard.descriptor, node, kind.is_some_and(MemberKind::votes)).await?;
         let generation = Some(shard.descriptor.generation);
         let make = || Request::ChangeReplica { node, kind, generation };
-        match core.ask(shard, tries, Resend::Always, &make).await {
+        let answer = tokio::select! {
+            biased;
+            answer = core.ask(shard, tries, Resend::Always, &make) => answer,
+            error = Box::pin(self.loss_of_quorum(&shard.descriptor)) => return Err(error),
+        };
+        match answer {
             Ok(response @ Response::Changed { .. }) => {
                 let updates = ShardUpdate::of_response(response);
                 self.gateway.publish(&updates).await?;

@@ -71,6 +71,22 @@ async fn a_move_to_a_node_that_has_died_holds_up_no_other() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_change_waits_for_a_slow_copy_but_not_for_a_lost_majority() {
+    let (fake, _, _, admin) = admin_of(4).await;
+    let patience = Duration::from_secs(30);
+    fake.state.lock().lagging.push(node(4));
+    assert!(tokio::time::timeout(patience, admin.move_replica(4, node(2), node(4))).await.is_err());
+    fake.state.lock().dead.extend([2, 3].map(node));
+    let moved = tokio::time::timeout(patience, admin.move_replica(3, node(2), node(4))).await.unwrap();
+    let removed = admin.change_replica(3, node(2), ReplicaChange::Remove);
+    let removed = tokio::time::timeout(patience, removed).await.unwrap();
+    for error in [moved, removed].map(Result::unwrap_err) {
+        assert!(error.to_string().contains("group 3 can't be changed: a shard has no leader"), "{error}");
+    }
+    assert_eq!(members(&fake, 3), "1 2 3");
+}
+
+#[tokio::test(start_paused = true)]
 async fn no_voter_goes_that_has_become_needed() {
     let (fake, _, _, admin) = admin_of(4).await;
     interrupt(&fake, &admin, 1, 4).await;
