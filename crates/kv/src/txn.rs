@@ -131,6 +131,10 @@ impl TxnState {
     /// Records a shard's registration. A changed registration means that the earlier locks are lost, so the transaction
     /// must be retried.
     pub(crate) fn register(&mut self, group: GroupId, registration: Registration) -> Result<(), KvError> {
+        // A load runs on another thread, where an answer may arrive just after the rollback.
+        if self.phase == Phase::Ended && self.touched.is_empty() {
+            return self.check_open();
+        }
         let touched = self.touched.iter_mut().find(|touched| touched.shard.group() == group);
         let touched = touched.expect("a shard is noted before it is asked");
         match touched.registration {

@@ -165,6 +165,16 @@ async fn rows_that_were_given_up_on_their_way_are_never_committed() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_load_that_outlives_its_rollback_ends_with_an_error() {
+    let (fake, gateway) = warm_cluster().await;
+    let txn: Arc<dyn KvTxn> = begin(&gateway).into();
+    fake.answer("Hide", Err(ShardError::Overloaded));
+    let loading = txn.clone().begin_load(new_rows(&["b1"], &[])).await.unwrap();
+    let (loaded, ()) = tokio::join!(biased; loading, txn.rollback());
+    assert!(matches!(loaded, Err(KvError::Internal { .. })), "{loaded:?}");
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_load_follows_a_split_beyond_what_it_has_written() {
     let (fake, gateway) = warm_cluster().await;
     let txn = begin(&gateway);
