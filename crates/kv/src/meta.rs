@@ -259,27 +259,27 @@ impl Core {
         Ok(first.filter(|first| wanted.is_held_by(&first.descriptor().span)))
     }
 
-    /// A strong read of one page of the shard map.
+    /// A strong read of the first page of `span` in the shard map that has a record.
     pub(crate) async fn meta_page(
         &self,
-        span: Span,
+        mut span: Span,
         limit_rows: usize,
         tries: &mut Tries,
     ) -> Result<Vec<ShardUpdate>, KvError> {
         let limit_bytes = SCAN_PAGE_BYTES;
-        let op = ReadOp::Scan { span, reverse: false, limit_rows, limit_bytes };
-        let make = || Request::Read { mode: ReadMode::Strong, ops: vec![op.clone()] };
         loop {
+            let op = ReadOp::Scan { span: span.clone(), reverse: false, limit_rows, limit_bytes };
+            let make = || Request::Read { mode: ReadMode::Strong, ops: vec![op.clone()] };
             let root = self.router.root();
             match self.ask(&root, tries, Resend::Always, &make).await {
-                Ok(Response::Read { results, .. }) => {
-                    return match results.into_iter().next() {
-                        Some(ReadResult::Rows { rows, .. }) => {
-                            rows.iter().map(|(_, value)| ShardUpdate::of_record(value)).collect()
-                        }
-                        other => Err(unexpected("Read of the shard map", &other)),
-                    };
-                }
+                Ok(Response::Read { results, .. }) => match results.into_iter().next() {
+                    // An answer ends where a page of the leader's cache does, which may be before the next record.
+                    Some(ReadResult::Rows { rows, resume: Some(rest) }) if rows.is_empty() => span = rest,
+                    Some(ReadResult::Rows { rows, .. }) => {
+                        return rows.iter().map(|(_, value)| ShardUpdate::of_record(value)).collect();
+                    }
+                    other => return Err(unexpected("Read of the shard map", &other)),
+                },
                 Ok(other) => return Err(unexpected("Read of the shard map", &other)),
                 Err(Failure::Moved) => tries.pause(self, "the shard map can't be read").await?,
                 Err(failure) => return Err(failure.into()),

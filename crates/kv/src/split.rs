@@ -84,11 +84,14 @@ impl Gateway {
                 Some(mapped) if mapped.descriptor().generation > shard.descriptor.generation => {
                     self.core.router.learn(&mapped);
                 }
-                _ => match ShardUpdate::of_cached(&shard) {
-                    Some(update) => self.publish(&[update]).await?,
-                    // The map is not written yet.
-                    None => tries.pause(&self.core, "the shard map has no shard for a key").await?,
-                },
+                _ => {
+                    // Without a cached descriptor, the map is not written yet.
+                    if let Some(update) = ShardUpdate::of_cached(&shard) {
+                        self.publish(&[update]).await?;
+                    }
+                    // A local leader answers at once, so without the pause no timeout could end this loop.
+                    tries.pause(&self.core, "the shard map has no shard for a key").await?;
+                }
             }
         }
     }

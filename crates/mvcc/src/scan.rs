@@ -11,7 +11,7 @@ use crate::{Marks, STEPS_BEFORE_SEEK, corrupt, is_shown, shown_since, split, spl
 
 tunable! {
     /// A page of user data ends after this many rows that the read does not see, so that no read holds its thread for long.
-    /// System spans are exempt: their readers may count on a single page.
+    /// System spans are exempt: their locking readers may count on a single page.
     const UNSEEN_ROWS_MAX: usize = 10_000, small = 2;
 
     /// A page is not kept if more of its rows have versions that its read does not see.

@@ -1,8 +1,9 @@
 use meridian_kv_api::{Kv, KvError, Locking, ReadBound, ReadOnlyOptions, ScanRequest};
-use meridian_shard::ShardError;
-use meridian_types::Span;
+use meridian_shard::{ReadResult, Response, ShardError};
+use meridian_types::{KeyValues, Span, Timestamp};
 
 use super::fake::*;
+use crate::call::Tries;
 
 #[track_caller]
 fn expect(trace: &str, lines: &[&str]) {
@@ -216,4 +217,15 @@ async fn a_request_that_always_breaks_its_connection_is_given_up() {
     }
     let read = begin(&gateway).get(k("i"), Locking::SHARED).await;
     assert!(matches!(read, Err(KvError::Unavailable { .. })), "{read:?}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_lookup_reads_on_behind_an_empty_page_of_the_map() {
+    let (fake, gateway) = warm_cluster().await;
+    let resume = Some(meridian_keys::meta_lookup_span(&k("j")));
+    let results = vec![ReadResult::Rows { rows: KeyValues::default(), resume }];
+    let empty = Response::Read { results, read_ts: Timestamp::ZERO, registration: None, was_queued: false };
+    fake.answer("g1 Read", Ok(empty));
+    let mapped = gateway.core.mapped(&k("i"), &mut Tries::new()).await.unwrap();
+    assert_eq!(mapped.map(|shard| shard.descriptor().group), Some(group(3)));
 }
