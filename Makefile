@@ -84,7 +84,7 @@ chaos: release
 	./sql-tests/differential dumps 1 40
 	./sql-tests/differential imports 1 40
 	./sql-tests/differential fuzz 3600
-	for seed in 1 2 3 4 5; do ./sql-tests/drills/operators $$seed 14 || exit; done
+	./sql-tests/drills/hunt 1 10 --replay sql-tests/hunt/plans/operators.json
 	./sql-tests/drills/power --losses 30
 	./sql-tests/drills/power --encrypted --losses 30
 	./sql-tests/drills/at_rest --rows 100000 --kills 10

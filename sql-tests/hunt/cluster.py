@@ -3,7 +3,8 @@
 import os
 import shutil
 import subprocess
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Iterator, Sequence
+from contextlib import contextmanager
 from functools import cache
 from pathlib import Path
 from random import choice
@@ -85,6 +86,16 @@ class Cluster(Meridian):
         for node in list(nodes):
             self.awake.discard(node)
             self.end(f"node{node}")
+
+    @contextmanager
+    def paused(self, node: int) -> Iterator[None]:
+        self.awake.remove(node)
+        self.processes[f"node{node}"].suspend()
+        try:
+            yield
+        finally:
+            self.processes[f"node{node}"].resume()
+        self.awake.add(node)
 
     def data(self, node: int) -> Path:
         return self.folder / f"node{node}"

@@ -13,7 +13,7 @@ import psutil
 from cluster import DATABASE
 from disk import Disk
 from faults import OF_OUTAGES, TOO_OLD, Fault
-from operators import fail_over, recover, rehearse, restart, set_back
+from operators import fail_over, pause_a_job, recover, rehearse, restart, set_back
 from pairs.pair import run, until
 from rounds import Deck, Play, Round
 from shop import ROOT, TABLES
@@ -64,17 +64,12 @@ def pause(turn: Round, world: World) -> None:
     with turn.midway():
         if world.plan.is_scripted and not world.has_met_a_job:
             raise Fault("no job", "the change has ended before the pause")
-        cluster.awake.remove(node)
-        cluster.processes[f"node{node}"].suspend()
-        try:
+        with cluster.paused(node):
             time.sleep(PAST_A_LEASE_SECONDS)
             # The rows of a region may be out of reach while its node sleeps.
             if len(set(cluster.regions)) == 1:
                 copying = f"SELECT {OPEN_JOBS} AND kind IN ('backup', 'restore')"
                 until("other nodes end the backups and restores", lambda: not world.ask(copying))
-        finally:
-            cluster.processes[f"node{node}"].resume()
-        cluster.awake.add(node)
 
 
 def cut(turn: Round, world: World) -> None:
@@ -253,7 +248,7 @@ EVENTS = {
         Event(switch, (*OF_OUTAGES, "25006"), needs_standby=True),
         *(
             Event(operation, (*OF_OUTAGES, "25006"), needs=["subscribers"], needs_standby=True)
-            for operation in (restart, rehearse, fail_over, set_back, recover)
+            for operation in (restart, rehearse, fail_over, set_back, recover, pause_a_job)
         ),
         Event(give_up, (*OF_OUTAGES, "57014"), needs=["regions"], nodes=6, is_last=True),
     ]

@@ -2,14 +2,19 @@
 
 import shutil
 import time
-from functools import wraps
+from concurrent.futures import ThreadPoolExecutor
+from functools import partial, wraps
 
-from faults import Fault
+import copies
+from faults import Fault, expect_equal
 from pairs.pair import until
-from partners import ids, partners_of
+from partners import ids, partners_of, tell
 from rounds import Play, Round
+from shop import BALLAST, CONTENTS
 from world import World
 
+# Longer than a job's lease.
+PAUSE_SECONDS = 15
 # Longer than a job's lease, and than the schedule's interval and retention, together.
 REHEARSAL_SECONDS = 30
 SHORT_OF_VOTERS = "SELECT shard FROM meridian.replicas GROUP BY shard HAVING count(*) FILTER (WHERE kind = 'voter') < 3"
@@ -139,3 +144,36 @@ def recover(turn: Round, world: World) -> None:
     until("all shards have three voters", lambda: not world.ask(SHORT_OF_VOTERS))
     partners_of(world).settle(may_have_forked=True)
     partners_of(world).await_slot()
+
+
+def pause_a_job(turn: Round, world: World) -> None:
+    """After the change, the node of a large backup or restore sleeps until another one has done its work."""
+    turn.play_calmly()
+    primary, node = world.cluster, turn.random.choice(world.cluster.nodes)
+    source, target = (f"{name}{next(partners_of(world).numbers)}" for name in ("source", "target"))
+    location = f"'file://{world.new_folder(source)}'"
+    tell(primary, f"CREATE DATABASE {source}")
+    for text in BALLAST:
+        tell(primary, text, source)
+    texts = {"backup": f"BACKUP DATABASE {source} INTO {location}"}
+    texts["restore"] = f"RESTORE DATABASE {source} FROM {location} INTO {target}"
+    paused_kind = turn.random.choice(list(texts))
+    for kind, text in texts.items():
+        if kind != paused_kind:
+            tell(primary, text)
+            continue
+        job = f"SELECT FROM meridian.jobs WHERE kind = '{kind}' AND description LIKE '%{source}%'"
+        turn.brake(True)
+        with ThreadPoolExecutor() as pool:
+            # The client's answer is open: it may be told that its job has been taken over.
+            pool.submit(tell, primary, text, node=node)
+            until("the job begins", partial(world.ask, job))
+            with primary.paused(node):
+                time.sleep(PAUSE_SECONDS)
+                until("the job succeeds", partial(world.ask, f"{job} AND state = 'succeeded'"))
+        primary.await_clients()
+        turn.brake(False)
+    with primary.connect(database=source) as old, primary.connect(database=target) as new:
+        expect_equal("restored database", {source: copies.lines(old, CONTENTS)}, {source: copies.lines(new, CONTENTS)})
+    for text in f"CHECK BACKUP IN {location}", f"DROP DATABASE {source}", f"DROP DATABASE {target}":
+        tell(primary, text)

@@ -29,6 +29,12 @@ HOME, TABLES = "defaultdb", ["item", "feed"]
 LASTING_SECONDS = 12
 
 
+def tell(cluster: Cluster, text: str, database: str = HOME, node: int | None = None) -> None:
+    """An operator's statement must succeed at the first attempt, whatever the round's event explains."""
+    with cluster.connect(database=database, node=node) as db:
+        db.execute(text)
+
+
 def lines(cluster: Cluster, query: str) -> Counter[str]:
     with cluster.connect(database=HOME) as db:
         return copies.lines(db, query)
@@ -84,15 +90,12 @@ class Partners:
         self.outside = world.new_cluster(OUTSIDE, 1)
         for cluster, published in (world.cluster, "item"), (self.outside, "feed"):
             for table in TABLES:
-                self.tell(cluster, f"CREATE TABLE {table} (id int PRIMARY KEY)")
-            self.tell(cluster, f"CREATE PUBLICATION {published} FOR TABLE {published}")
+                tell(cluster, f"CREATE TABLE {table} (id int PRIMARY KEY)")
+            tell(cluster, f"CREATE PUBLICATION {published} FOR TABLE {published}")
         for table in TABLES:
             self.subscribe(table)
         every = "EVERY '10 seconds' KEEP '10 seconds'"
-        self.tell(world.cluster, f"CREATE SCHEDULE often FOR BACKUP TABLE item INTO 'file://{self.scheduled}' {every}")
-
-    def tell(self, cluster: Cluster, text: str) -> None:
-        self.world.ask(text, database=HOME, cluster=cluster)
+        tell(world.cluster, f"CREATE SCHEDULE often FOR BACKUP TABLE item INTO 'file://{self.scheduled}' {every}")
 
     def ends_of(self, table: str) -> tuple[Cluster, Cluster]:
         """The publisher and the subscriber."""
@@ -105,21 +108,21 @@ class Partners:
         hosts = f"host={','.join('127.0.0.1' for _ in ports)} port={','.join(ports)}"
         connection = f"{hosts} user=root dbname={HOME} target_session_attrs=read-write connect_timeout=3"
         slot = f"WITH (slot_name = {table}{next(self.numbers)})"
-        self.tell(subscriber, f"DROP SUBSCRIPTION IF EXISTS {table}")
-        self.tell(subscriber, f"DELETE FROM {table}")
-        self.tell(subscriber, f"CREATE SUBSCRIPTION {table} CONNECTION '{connection}' PUBLICATION {table} {slot}")
+        tell(subscriber, f"DROP SUBSCRIPTION IF EXISTS {table}")
+        tell(subscriber, f"DELETE FROM {table}")
+        tell(subscriber, f"CREATE SUBSCRIPTION {table} CONNECTION '{connection}' PUBLICATION {table} {slot}")
 
     def insert(self, cluster: Cluster, table: str) -> None:
         rows = ", ".join(f"({next(self.numbers)})" for _ in range(self.world.random.randint(1, 5)))
-        self.tell(cluster, f"INSERT INTO {table} VALUES {rows} ON CONFLICT DO NOTHING")
+        self.world.ask(f"INSERT INTO {table} VALUES {rows} ON CONFLICT DO NOTHING", database=HOME, cluster=cluster)
 
     def write(self) -> None:
         for table in TABLES:
             self.insert(self.ends_of(table)[0], table)
 
     def back_up(self, cluster: Cluster, location: Path) -> Backup:
-        items = self.world.patiently("items", lambda db: copies.lines(db, "SELECT id FROM item"), HOME, cluster)
-        self.tell(cluster, f"BACKUP TABLE item INTO 'file://{location}'")
+        items = ids(cluster, "item")
+        tell(cluster, f"BACKUP TABLE item INTO 'file://{location}'")
         [now] = lines(cluster, "SELECT now()::text")
         return Backup(location, now, items)
 
@@ -128,9 +131,9 @@ class Partners:
 
     def check_backup(self, backup: Backup) -> None:
         source = f"'file://{backup.location}' AS OF SYSTEM TIME '{backup.time}'"
-        self.tell(self.outside, f"RESTORE TABLE item FROM {source} INTO restored")
+        tell(self.outside, f"RESTORE TABLE item FROM {source} INTO restored")
         expect_equal(f"{backup.location.name} backup", {"item": backup.items}, {"item": ids(self.outside, "restored")})
-        self.tell(self.outside, "DROP TABLE restored")
+        tell(self.outside, "DROP TABLE restored")
 
     def subscriber(self, table: str) -> Follower:
         source, cluster = self.ends_of(table)

@@ -36,6 +36,8 @@ class Plan:
     is_strict: bool = False
     # Changes come in the order of their files, and an event strikes a change's own node as soon as its job runs.
     is_scripted: bool = False
+    # Another seed also draws another order of the rounds.
+    may_reorder: bool = False
 
     @property
     def features(self) -> list[str]:
@@ -51,7 +53,9 @@ class Plan:
 
     def reseeded(self, seed: int) -> "Plan":
         """The same rounds with other changes, tables and victims. Every third seed adds a standby."""
-        return replace(self, seed=seed, is_scripted=False, has_standby=self.has_standby or seed % 3 == 0)
+        rounds = Random(seed).sample(self.rounds, len(self.rounds)) if self.may_reorder else self.rounds
+        has_standby = self.has_standby or seed % 3 == 0
+        return replace(self, seed=seed, rounds=rounds, is_scripted=False, has_standby=has_standby)
 
     def smaller(self) -> Iterator["Plan"]:
         """The plans that lack one feature, and then those that lack one event."""

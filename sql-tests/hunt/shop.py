@@ -49,6 +49,15 @@ BOOKS = [
     "CREATE TABLE books.accounts (id int PRIMARY KEY, balance int)",
     f"INSERT INTO books.accounts SELECT generate_series(1, {ACCOUNTS}), 1000",
 ]
+# A database whose backup and restore last long enough for an event, and a query of what it has.
+BALLAST = [
+    "CREATE TABLE ballast (id int PRIMARY KEY, turn int, filler text)",
+    "INSERT INTO ballast SELECT g, 0, repeat(md5(g::text), 5) FROM generate_series(1, 20000) g",
+    "CREATE TABLE receipts (id bigint PRIMARY KEY)",
+    "SELECT lo_from_bytea(0, 'large')",
+]
+CONTENTS = """SELECT concat_ws(' ', count(*), sum(id), sum(hashtext(filler))) FROM ballast
+              UNION ALL SELECT encode(lo_get(oid), 'escape') FROM pg_largeobject_metadata"""
 
 
 class Shop:

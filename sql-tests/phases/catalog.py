@@ -148,7 +148,7 @@ def scripts(server: Path) -> Iterator[Phase]:
 
     # A release cannot vary its thresholds, so this takes the demo build.
     yield Phase("all variants", DRILLS, 'make variants A="--port $port"', 1, minutes_max=600)
-    yield drill("operators at random", "operators 1 3 rehearse set_back fail_over", 0.6)
+    yield drill("the hunt's plan for operators", f"{replay}/operators.json", 0.8)
     yield drill("the hunt's plan for archives", f"{replay}/archives.json", 1)
     drivers = drill("five drivers under contention", "drivers", 1)
     yield replace(drivers, programs=[server, server.with_name("bank")])

@@ -22,17 +22,10 @@ from cluster import PATIENCE_SECONDS, RESTORED, Cluster
 from faults import Fault, State, expect_equal
 from feature import Feature, Sql
 from servers.meridian import SQL
+from shop import BALLAST, CONTENTS
 from world import World
 
 VAULT = "vault"
-SETUP = [
-    "CREATE TABLE ballast (id int PRIMARY KEY, turn int, filler text)",
-    "INSERT INTO ballast SELECT g, 0, repeat(md5(g::text), 5) FROM generate_series(1, 20000) g",
-    "CREATE TABLE receipts (id bigint PRIMARY KEY)",
-    "SELECT lo_from_bytea(0, 'large')",
-]
-CONTENTS = """SELECT concat_ws(' ', count(*), sum(id), sum(hashtext(filler))) FROM ballast
-              UNION ALL SELECT encode(lo_get(oid), 'escape') FROM pg_largeobject_metadata"""
 # The workloads outlast a kill and the takeover of the job.
 LOAD_SECONDS = 20
 SECOND = 10**9
@@ -52,7 +45,7 @@ class Archive:
         # The commit timestamp of each receipt that was acknowledged.
         self.receipts: dict[int, int] = {}
         world.ask(f"CREATE DATABASE {VAULT}")
-        for text in *SETUP, f"BACKUP DATABASE {VAULT} INTO {self.single}":
+        for text in *BALLAST, f"BACKUP DATABASE {VAULT} INTO {self.single}":
             self.ask(text)
         self.contents = self.contents_of(VAULT)
 
