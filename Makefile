@@ -100,7 +100,7 @@ chaos: release
 	./sql-tests/drills/steady
 	./sql-tests/drills/bits 300000 30
 	./sql-tests/drills/bits --encrypted 300000 30
-	./sql-tests/drills/streams 1 100
+	./sql-tests/drills/hunt 1 34 --replay sql-tests/hunt/plans/streams.json
 	./sql-tests/drills/joins 2 3000
 	./sql-tests/differential surroundings 1 1000 $$(cat sql-tests/random-scripts/surrounded.everywhere)
 	./sql-tests/differential surroundings 1 1000 printed_definition $$(cat sql-tests/random-scripts/surrounded.printed)

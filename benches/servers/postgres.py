@@ -20,8 +20,9 @@ def url_of(port: int) -> str:
 
 
 class Postgres(Group):
-    def __init__(self) -> None:
+    def __init__(self, programs: str = PROGRAMS) -> None:
         super().__init__()
+        self.programs = programs
         if USER:
             shutil.chown(self.folder, USER)
 
@@ -39,10 +40,11 @@ class Postgres(Group):
         return url
 
     def tool(self, name: str, *arguments: str) -> None:
-        subprocess.run([f"{PROGRAMS}/{name}", *arguments], user=USER, cwd=self.folder, check=True, capture_output=True)
+        command = [f"{self.programs}/{name}", *arguments]
+        subprocess.run(command, user=USER, cwd=self.folder, check=True, capture_output=True)
 
     def serve(self, port: int, *settings: str) -> str:
         flags = [f"--{setting}" for setting in (*SETTINGS, *settings)]
-        self.spawn(str(port), f"{PROGRAMS}/postgres", "-D", str(port), "-p", str(port), *flags, user=USER)
+        self.spawn(str(port), f"{self.programs}/postgres", "-D", str(port), "-p", str(port), *flags, user=USER)
         until("PostgreSQL serves", lambda: sql(url_of(port), "SELECT true"))
         return url_of(port)

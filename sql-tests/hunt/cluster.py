@@ -22,6 +22,8 @@ PATIENCE_SECONDS = 120
 RELAYS = 40
 # The ports of further clusters begin so far behind the primary's.
 STANDBY, RESTORED, OUTSIDE = 50, 52, 55
+# The same for a PostgreSQL that publishes and subscribes.
+PUBLISHER = 98
 
 
 def connect(port: int, user: str = "root", database: str = DATABASE) -> Database:

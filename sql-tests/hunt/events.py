@@ -43,7 +43,8 @@ def victim(turn: Round) -> int:
     """Mostly the node of the change, which is also that of its job."""
     world = turn.world
     is_own = world.plan.is_scripted or turn.random.random() < 0.5
-    return world.node if is_own else turn.random.choice(world.cluster.nodes)
+    world.victim = world.node if is_own else turn.random.choice(world.cluster.nodes)
+    return world.victim
 
 
 def calm(turn: Round, _: World) -> None:

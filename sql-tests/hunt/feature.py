@@ -59,6 +59,8 @@ class Feature:
     # Statements about the rows of `@tenant`, which no other writer touches.
     writes: Sequence[str] = ()
     changes: Sequence[Change] = ()
+    # An event waits until the change sets `world.is_cued`, and for no job.
+    gives_cue: bool = False
     # They compare further copies after each round, while no client writes.
     checks: Sequence[Callable[["World"], None]] = ()
     # They run once, after the last round.

@@ -82,14 +82,15 @@ class Round:
 
     @contextmanager
     def midway(self) -> Iterator[Clients]:
-        """The body runs once a job of the change has reached the round's stage, or else once the change has ended."""
+        """The body runs once a job of the change has reached the round's stage, at the change's cue, or at its end."""
         world = self.world
         self.brake(True)
         # Nodes learn of a setting within a second.
         time.sleep(1)
         with self.beside_clients() as clients, ThreadPoolExecutor() as pool:
             change, jobs = pool.submit(self.change), list[tuple[str, ...]]()
-            while not jobs and not wait([change], 0.1).done:
+            gives_cue = world.features[self.feature].gives_cue
+            while not (world.is_cued if gives_cue else jobs) and not wait([change], 0.1).done:
                 jobs = world.ask(f"SELECT kind, phase, rows_done {OPEN_JOBS} AND {self.stage}")
             wait([change], self.delay)
             world.note(f"the event meets {jobs or 'no job'}")

@@ -29,9 +29,22 @@ class Message(io.BytesIO):
     def word(self) -> str:
         return b"".join(iter(lambda: self.read(1), b"\0")).decode()
 
-    def column(self) -> str:
-        _is_key, name, _type = self.read(1), self.word(), self.read(8)
-        return name
+    def column(self) -> tuple[str, str]:
+        """Its name, and its place in the key with its type. Types of users have other oids on each server."""
+        is_key, name, oid, modifier = self.number(1), self.word(), self.number(4), self.read(4)
+        return name, "*" * is_key + (f"{oid}/{modifier.hex()}" if oid < 10_000 else "user")
+
+    def relation(self) -> tuple[int, str, list[tuple[str, str]]]:
+        oid, _schema, table, _identity = self.number(4), self.word(), self.word(), self.read(1)
+        return oid, table, [self.column() for _ in range(self.number(2))]
+
+    def truncated(self) -> list[int]:
+        count, _options = self.number(4), self.read(1)
+        return [self.number(4) for _ in range(count)]
+
+    def rows(self) -> dict[bytes, list[str | None]]:
+        """The old key or row, and then the new row, by the letters that announce them."""
+        return {part: self.values() for part in iter(lambda: self.read(1), b"")}
 
     def values(self) -> list[str | None]:
         count = self.number(2)
@@ -85,18 +98,17 @@ class Stream:
     def apply(self, message: Message) -> None:
         kind = message.read(1)
         if kind == b"R":
-            oid, _schema, table, _identity = message.number(4), message.word(), message.word(), message.read(1)
-            self.relations[oid] = table, [message.column() for _ in range(message.number(2))]
+            oid, table, described = message.relation()
+            self.relations[oid] = table, [name for name, _ in described]
         elif kind == b"T":
-            count, _options = message.number(4), message.read(1)
-            for _ in range(count):
-                self.tables.get(self.relations[message.number(4)][0], {}).clear()
+            for oid in message.truncated():
+                self.tables.get(self.relations[oid][0], {}).clear()
         elif kind in b"IUD":
-            table, columns = self.relations[message.number(4)]
-            if table == "ledger" and message.read(1) == b"N":
-                self.marks.add(message.values()[0])
-            while table in TABLES and (part := message.read(1)):
-                row = dict(zip(columns, message.values(), strict=True))
+            (table, columns), rows = self.relations[message.number(4)], message.rows()
+            if table == "ledger" and list(rows) == [b"N"]:
+                self.marks.add(rows[b"N"][0])
+            for part, values in rows.items() if table in TABLES else ():
+                row = dict(zip(columns, values, strict=True))
                 if part == b"N":
                     self.tables[table][key_of(table, row)] = {name: row[name] for name in COLUMNS}
                 else:

@@ -65,6 +65,9 @@ class World:
         self.history: list[Transaction] = []
         # The node to which changes are sent.
         self.node = self.random.choice(sorted(self.cluster.awake))
+        # The node that the event strikes, if it strikes one.
+        self.victim = self.node
+        self.is_cued = False
         # Tables that were dropped. A stream does not tell of that.
         self.replaced: set[str] = set()
         self.has_met_a_job = False

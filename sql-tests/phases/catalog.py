@@ -162,7 +162,7 @@ def scripts(server: Path) -> Iterator[Phase]:
     yield drill("recipes beside an open writer", "recipes --port $port 1 42", 0.4)
     yield drill("each region away", "absences $port", 0.8)
     yield drill("a region lost for good", "lost-region $port", 0.5)
-    yield drill("random streams", "streams 1 3", 0.6)
+    yield drill("the hunt's plan for streams", f"{replay}/streams.json", 0.8)
     yield drill("distributed joins", "joins", 1)
     yield drill("the page for production", "production", 0.4, ["docs"])
     yield drill("the audit log", "audit", 0.4)

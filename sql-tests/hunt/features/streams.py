@@ -1,31 +1,39 @@
-"""One seed of sql-tests/drills/streams. usage: random_streams.py SEED POSTGRES_PORT NODE_PORT VICTIM_PORT VICTIM_PID
+"""Random writes and schema changes on Meridian and on a PostgreSQL, each of which subscribes to the other.
 
     Meridian's source --subscription--> PostgreSQL's copy
     PostgreSQL's source --subscription--> Meridian's copy
 
-The same transactions run on both sources. Then three things must hold:
+The replay commits a round at once, so it has no stream to compare with. These transactions therefore run in step, in
+databases of their own. Then three things must hold:
 - both streams have the same changes for each statement, with the same columns and identities;
 - both copies are equal;
 - under a publication of everything, the copies equal their sources in the columns that no schema change fills.
 """
 
-import io
 import itertools
 import os
 import random
 import select
-import signal
-import sys
 import time
-from collections.abc import Callable, Iterator
+from collections import Counter
+from collections.abc import Iterator
+from contextlib import ExitStack, closing
+from functools import partial
 
-import psycopg2
-from psycopg2.extensions import cursor as Cursor
-from psycopg2.extras import LogicalReplicationConnection
+import psycopg
+from cluster import PATIENCE_SECONDS, PUBLISHER, Database, connect
+from copies import lines
+from faults import UNSUPPORTED, Fault, described, expect_equal
+from feature import Feature
+from pairs.pair import run, until
+from servers.meridian import SQL
+from servers.postgres import PROGRAMS, Postgres
+from stream import Message
+from world import World
 
 TRANSACTIONS = 50
-PATIENCE = 120
-IS_18 = os.environ.get("POSTGRES_VERSION") == "18"
+POSTGRES_BIN = os.environ.get("POSTGRES_BIN", PROGRAMS)
+IS_18 = "POSTGRES_BIN" in os.environ and ") 18" in run(f"{POSTGRES_BIN}/postgres", "--version")
 TABLES = ["parent", "child", "heap", "parted"]
 SPARE = ["x0", "x1", "x2"]
 PARTITIONS = """
@@ -175,157 +183,136 @@ def transactions(r: random.Random) -> Iterator[list[str]]:
 
 
 def address(database: str, *ports: int) -> str:
-    hosts = ",".join("127.0.0.1" for _ in ports)
-    return f"host={hosts} port={','.join(map(str, ports))} user=root dbname={database} options=-ctimezone=UTC"
+    hosts = f"host={','.join('127.0.0.1' for _ in ports)} port={','.join(map(str, ports))}"
+    return f"{hosts} user=root dbname={database} options=-ctimezone=UTC connect_timeout=10"
 
 
-def connect(database: str, port: int) -> Cursor:
-    connection = psycopg2.connect(address(database, port))
-    connection.autocommit = True
-    return connection.cursor()
-
-
-def attempt(server: Cursor, statements: list[str]) -> psycopg2.Error | None:
+def attempt(server: Database, statements: list[str]) -> psycopg.Error | None:
     """Returns the error of a transaction, which is repeated while it conflicts."""
     for attempts_left in reversed(range(20)):
         try:
             for statement in statements:
                 server.execute(statement)
             break
-        except psycopg2.Error as error:
+        except psycopg.Error as error:
             server.execute("ROLLBACK")
-            if error.pgcode != "40001" or not attempts_left:
+            if error.sqlstate != "40001" or not attempts_left:
                 return error
     return None
 
 
-def run_on_both(postgres: Cursor, meridian: Cursor, block: list[str]) -> bool:
+def run_on_both(postgres: Database, meridian: Database, block: list[str]) -> bool:
     """PostgreSQL commits last, so that a transaction which Meridian refuses as unsupported happens on neither."""
     if attempt(postgres, block[:-1] if len(block) > 1 else ["BEGIN", *block]):
         return False
     error = attempt(meridian, block)
     postgres.execute("ROLLBACK" if error else "COMMIT")
-    if error and (error.pgcode != "0A000" or "published" in str(error)):
-        sys.exit(f"only Meridian fails: {error.pgcode} {error} in {block}")
+    if error and (error.sqlstate != UNSUPPORTED or "published" in str(error)):
+        raise Fault("only Meridian fails", f"{described(error)} in {block}")
     return not error
 
 
-class Message(io.BytesIO):
-    def number(self, size: int) -> int:
-        return int.from_bytes(self.read(size), "big")
+def messages(database: str, port: int) -> Iterator[Message]:
+    """They come by the protocol of replication, for which psycopg has only libpq's calls."""
+    with closing(psycopg.connect(f"{address(database, port)} replication=database")) as db:
+        options = "proto_version '1', publication_names 'p', messages 'true'"
+        answer = db.pgconn.exec_(f"START_REPLICATION SLOT {database} LOGICAL 0/0 ({options})".encode())
+        end = time.monotonic() + PATIENCE_SECONDS
+        while not answer.error_message and time.monotonic() < end:
+            size, data = db.pgconn.get_copy_data(1)
+            if size <= 0:
+                select.select([db], [], [], 1)
+                db.pgconn.consume_input()
+            elif data[:1] == b"w":
+                # Two positions and a time come first.
+                yield Message(data[25:])
+        raise Fault("stream", f"at port {port} it does not reach its end: {answer.error_message!r}")
 
-    def name(self) -> str:
-        return b"".join(iter(lambda: self.read(1), b"\0")).decode()
 
-    def row(self) -> list[bytes | None]:
-        return [None if self.read(1) == b"n" else self.read(self.number(4)) for _ in range(self.number(2))]
-
-    def column(self) -> str:
-        """Types of users have other oids on each server."""
-        is_key, name, oid, modifier = self.number(1), self.name(), self.number(4), self.read(4)
-        return f"{'*' * is_key}{name}:{f'{oid}/{modifier.hex()}' if oid < 10_000 else 'user'}"
-
-
-def stream(database: str, port: int) -> Iterator[list[str]]:
-    """The sorted changes of each statement, up to the mark 0."""
-    reader = psycopg2.connect(address(database, port), connection_factory=LogicalReplicationConnection).cursor()
-    options = {"proto_version": "1", "publication_names": "p", "messages": "true"}
-    reader.start_replication(f"{database}_read", options=options)
+def changes_by_statement(database: str, port: int) -> Iterator[Counter[str]]:
+    """They end at the mark 0."""
     tables: dict[int, str] = {}
     changes: list[str] = []
-    deadline = time.monotonic() + PATIENCE
-    while time.monotonic() < deadline:
-        if not (received := reader.read_message()):
-            select.select([reader], [], [], 1)
-            continue
-        m = Message(received.payload)
+    for m in messages(database, port):
         kind, is_mark = m.read(1).decode(), False
         if kind == "R":
-            oid, _schema, name, _identity = m.number(4), m.name(), m.name(), m.read(1)
-            tables[oid] = " ".join([name, *(m.column() for _ in range(m.number(2)))])
+            oid, name, columns = m.relation()
+            tables[oid] = f"{name} {columns}"
         elif kind == "T":
-            count, _options = m.number(4), m.read(1)
-            changes += [f"T {tables[m.number(4)]}" for _ in range(count)]
+            changes += [f"T {tables[oid]}" for oid in m.truncated()]
         elif kind == "M":
             changes.append(f"M {m.read(9)[0]} {m.read()!r}")
         elif kind in "IUD":
-            table, rows = tables[m.number(4)], {part: m.row() for part in iter(lambda: m.read(1), b"")}
+            table, rows = tables[m.number(4)], m.rows()
             is_mark = table.startswith("marks")
-            if is_mark and rows[b"N"] == [b"0"]:
-                reader.connection.close()
+            if is_mark and rows[b"N"] == ["0"]:
                 return
-            changes.append(f"{kind} {table} {rows}")
+            changes.append(f"{kind} {rows} {table}")
         if is_mark or kind == "C":
-            yield sorted(changes)
+            yield Counter(changes)
             changes = []
-    sys.exit(f"the stream at port {port} does not reach its end")
 
 
-def rows_of(server: Cursor, query: str) -> list[str]:
-    server.execute(query)
-    return sorted(map(repr, server.fetchall()))
-
-
-def expect_equal(what: str, expected: list[str], found: list[str]) -> None:
-    if expected != found:
-        missing = [line[:300] for line in expected if found.count(line) < expected.count(line)]
-        extra = [line[:300] for line in found if found.count(line) > expected.count(line)]
-        sys.exit("\n  ".join([f"{what} differ; missing:", *missing[:5], "not expected:", *extra[:5]]))
-
-
-def eventually(holds: Callable[[], object]) -> bool:
-    deadline = time.monotonic() + PATIENCE
-    while not holds():
-        if time.monotonic() > deadline:
-            return False
-        time.sleep(0.1)
-    return True
-
-
-def main(seed: int, postgres_port: int, node_port: int, victim_port: int, victim_pid: int) -> None:
-    print(f"seed {seed}: ", end="", flush=True)
-    r, source, copy = random.Random(seed), f"source{seed}", f"copy{seed}"
-    publication = PUBLICATIONS[seed % len(PUBLICATIONS)]
-    ports = [postgres_port, node_port]
-    for port, database in itertools.product(ports, [source, copy]):
-        connect("postgres", port).execute(f"CREATE DATABASE {database}")
-    sources, copies = ([connect(database, port) for port in ports] for database in [source, copy])
-    for server in sources:
-        server.execute(f"{SOURCE} CREATE PUBLICATION p {publication}")
-        server.execute(f"SELECT pg_create_logical_replication_slot('{source}_read', 'pgoutput')")
-    # PostgreSQL's subscriber begins at the node that will be killed.
-    for server, publisher in zip(copies, [address(source, victim_port, node_port), address(source, postgres_port)]):
-        server.execute(COPY)
-        server.execute(f"CREATE SUBSCRIPTION {copy} CONNECTION '{publisher}' PUBLICATION p WITH (copy_data = false)")
-
-    postgres, meridian = sources
-    committed, kill_at = 0, r.randrange(TRANSACTIONS)
-    for number, block in enumerate(transactions(r)):
-        if number == kill_at:
-            os.kill(victim_pid, signal.SIGKILL)
-        if r.random() < 0.06:
-            attempt(meridian, [f"SELECT meridian.split_at('{r.choice(['parent', 'child'])}', {r.randrange(30)})"])
-        committed += run_on_both(postgres, meridian, block)
-    run_on_both(postgres, meridian, ["INSERT INTO marks VALUES (0)"])
-    assert committed > TRANSACTIONS // 3, f"only {committed} transactions have committed"
-
-    expected, found = (list(stream(source, port)) for port in ports)
-    for theirs, ours in itertools.zip_longest(expected, found, fillvalue=["the end"]):
-        expect_equal("the streams", theirs, ours)
-    if not eventually(lambda: all(rows_of(server, "SELECT 1 FROM marks WHERE id = 0") for server in copies)):
-        sys.exit(f"a subscriber is stuck; Meridian's says {rows_of(copies[1], 'SELECT error FROM meridian.subscriptions')}")
+def compare_copies(source: Database, copies: list[Database], publication: str) -> None:
+    try:
+        until("the copies catch up", lambda: all(lines(db, "SELECT 1 FROM marks WHERE id = 0") for db in copies))
+    except TimeoutError:
+        raise Fault("stuck subscriber", lines(copies[1], "SELECT error FROM meridian.subscriptions")) from None
     for table in TABLES:
-        expect_equal(f"the copies of {table}", *(rows_of(server, f"SELECT * FROM {table}") for server in copies))
+        theirs, ours = ({table: lines(server, f"SELECT r::text FROM {table} r")} for server in copies)
+        expect_equal("subscribers", theirs, ours)
         if "ALL TABLES" in publication:
-            query = f"SELECT id, n::int, v FROM {table}"
-            expect_equal(f"{table} and its copy", rows_of(meridian, query), rows_of(copies[0], query))
-    for server in copies:
-        server.execute(f"ALTER SUBSCRIPTION {copy} DISABLE")
-        eventually(lambda: not attempt(server, [f"DROP SUBSCRIPTION {copy}"]))
-    for server in sources:
-        eventually(lambda: not attempt(server, [f"SELECT pg_drop_replication_slot('{source}_read')"]))
-    print(f"{committed} transactions with {sum(map(len, found))} changes, the same as PostgreSQL's")
+            query = f"SELECT (id, n::int, v)::text FROM {table}"
+            expect_equal("source and copy", {table: lines(source, query)}, {table: lines(copies[0], query)})
 
 
-if __name__ == "__main__":
-    main(*map(int, sys.argv[1:]))
+def run_in_step(publication: str, world: World) -> None:
+    r, cluster = random.Random(world.random.random()), world.cluster
+    source, copy = (f"{name}{len(world.log)}" for name in ("source", "copy"))
+    # The client's node is spared, so no event excuses an error. PostgreSQL's subscriber begins at the victim.
+    victim, spared = (cluster.port + SQL + node % len(cluster.nodes) for node in (world.victim, world.victim + 1))
+    ports = [world.port + PUBLISHER, spared]
+    with ExitStack() as stack:
+        settings = "fsync=off", "shared_buffers=64MB", "wal_level=logical", "wal_retrieve_retry_interval=200ms"
+        stack.enter_context(Postgres(POSTGRES_BIN)).start(ports[0], *settings)
+        for port, database in itertools.product(ports, [source, copy]):
+            with connect(port, database="postgres") as db:
+                db.execute(f"CREATE DATABASE {database}")
+                db.execute(f"ALTER DATABASE {database} SET meridian.postgres_version = {18 if IS_18 else 15}")
+        sources, copies = ([stack.enter_context(connect(p, database=name)) for p in ports] for name in (source, copy))
+        for db in sources:
+            db.execute(f"{SOURCE} CREATE PUBLICATION p {publication}")
+            db.execute(f"SELECT pg_create_logical_replication_slot('{source}', 'pgoutput')")
+        for db, publisher in zip(copies, [address(source, victim, spared), address(source, ports[0])], strict=True):
+            db.execute(COPY)
+            db.execute(f"CREATE SUBSCRIPTION {copy} CONNECTION '{publisher}' PUBLICATION p WITH (copy_data = false)")
+
+        postgres, meridian = sources
+        committed, cue_at = 0, r.randrange(TRANSACTIONS)
+        for number, block in enumerate(transactions(r)):
+            world.is_cued |= number == cue_at
+            if r.random() < 0.06:
+                attempt(meridian, [f"SELECT meridian.split_at('{r.choice(['parent', 'child'])}', {r.randrange(30)})"])
+            world.note(f"  in step: {block}")
+            committed += run_on_both(postgres, meridian, block)
+        run_on_both(postgres, meridian, ["INSERT INTO marks VALUES (0)"])
+        if committed <= TRANSACTIONS // 3:
+            raise Fault("few commits", committed)
+
+        expected, found = (list(changes_by_statement(source, port)) for port in ports)
+        for theirs, ours in itertools.zip_longest(expected, found, fillvalue=Counter(["the end"])):
+            expect_equal("streams", {"a statement": theirs}, {"a statement": ours})
+        compare_copies(meridian, copies, publication)
+        for db in copies:
+            db.execute(f"ALTER SUBSCRIPTION {copy} DISABLE")
+            until("the subscription is dropped", partial(db.execute, f"DROP SUBSCRIPTION {copy}"))
+        until("the slot is dropped", partial(meridian.execute, f"SELECT pg_drop_replication_slot('{source}')"))
+
+
+FEATURE = Feature(
+    # These spare no node or no job, hold back the newest SQL, or move the client to another site.
+    excludes=["power", "cancel", "upgrade", "switch", "subscribers", "regions"],
+    changes=[partial(run_in_step, publication) for publication in PUBLICATIONS],
+    gives_cue=True,
+    checks=[lambda world: world.note(world.cluster.command("upgrade", "check"))],
+)
