@@ -6,13 +6,13 @@ use std::sync::Arc;
 use futures::FutureExt;
 use futures::stream::{FuturesUnordered, StreamExt};
 use meridian_catalog::{
-    CatalogChange, CatalogSnapshot, Holds, IndexId, Job, JobPhase, JobWork, NewStorage, REWRITE_LOCK,
+    CatalogChange, CatalogSnapshot, Hold, Holds, IndexId, Job, JobPhase, JobWork, NewStorage, REWRITE_LOCK,
     SharedRange, TableDesc, TableId, TableRef,
 };
 use meridian_datum::{Datum, Result, SqlError, SqlState};
 use meridian_exec::for_schema::{Exclusion, key_text};
 use meridian_exec::table::{IndexWriter, TableWriter};
-use meridian_exec::{Statement, contained, transact_sql};
+use meridian_exec::{Statement, contained, sql_error, transact_sql};
 use meridian_kv_api::{Attempts, KvTxn, KvWrite, Locking};
 use meridian_plan::PlannedStatement;
 use meridian_tuning::tunable;
@@ -21,7 +21,7 @@ use meridian_types::Key;
 use crate::alter::Alteration;
 use crate::jobs::{Directive, Running, cancelled};
 use crate::rows::RowPages;
-use crate::{DdlServices, backfill, claims};
+use crate::{DdlServices, backfill, claims, sequence};
 
 tunable! {
     /// Pages of a rewrite whose commits are under way while the next one is read: enough to hide a quorum's disks.
@@ -54,6 +54,11 @@ pub(crate) async fn online(
     let catalog = services.catalog.latest();
     let mut holds = Holds::of_change(old, &alteration.table, &catalog);
     holds.use_objects(planned.uses.iter().copied(), &catalog);
+    holds.extend(alteration.sequences().filter_map(|change| match change {
+        CatalogChange::ReplaceObject(sequence) => Some(Hold::Replaces(TableId(sequence.id().0))),
+        CatalogChange::DropObject(id) => Some(Hold::Replaces(TableId(id.0))),
+        _ => None,
+    }));
     let job = Job { holds, ..services.new_job(work, phase, old).await? };
     let (job, at) = services.begin_job(job, lock.clone(), Vec::new()).await?;
     let id = job.id;
@@ -81,28 +86,34 @@ async fn run(
         Ok(Directive::Cancel | Directive::Pause) => Some(cancelled()),
         Err(e) => Some(e),
     };
-    let mut changes = vec![running.over(error.as_ref())?];
-    if error.is_none() {
-        changes.extend(alteration.sequences().chain(alteration.stale_statistics(services)));
-        changes.extend(crate::pieces::remove_later(services, old, &alteration.table).await?);
-    }
-    let is_undone = error.is_some();
-    if alteration.rewrites {
-        let unused = if error.is_none() { &**old } else { &alteration.table };
-        changes.push(services.clean_later(&running.job(), unused, None, is_undone).await?);
-    } else {
-        let (gone, unused) = if is_undone {
-            (&alteration.table, &alteration.new_indexes)
-        } else {
-            (&**old, &alteration.dropped_indexes)
-        };
-        for id in unused {
-            changes.push(services.clean_later(&running.job(), gone, Some(*id), is_undone).await?);
-        }
-    }
     loop {
-        // Whatever is said of the table may have changed meanwhile.
-        let Some(current) = services.current(running.table()).await? else { return running.abandon().await };
+        // Whatever is said of the table and of its sequences may have changed meanwhile.
+        let catalog = services.catalog.acquire().await.map_err(sql_error)?.snapshot().clone();
+        let Some(current) = catalog.table(old.id) else { return running.abandon().await };
+        let (mut changes, is_undone) = (vec![running.over(error.as_ref())?], error.is_some());
+        let mut planned_on = None;
+        if !is_undone {
+            for change in alteration.sequences() {
+                changes.push(sequence::with_annotations(change, &catalog, &current.owner));
+                // A sequence has no version of its own by which the store could refuse an outdated one.
+                planned_on = Some(catalog.version());
+            }
+            changes.extend(alteration.stale_statistics(services));
+            changes.extend(crate::pieces::remove_later(services, old, &alteration.table).await?);
+        }
+        if alteration.rewrites {
+            let unused = if is_undone { &alteration.table } else { &**old };
+            changes.push(services.clean_later(&running.job(), unused, None, is_undone).await?);
+        } else {
+            let (gone, unused) = if is_undone {
+                (&alteration.table, &alteration.new_indexes)
+            } else {
+                (&**old, &alteration.dropped_indexes)
+            };
+            for id in unused {
+                changes.push(services.clean_later(&running.job(), gone, Some(*id), is_undone).await?);
+            }
+        }
         let next = if is_undone { TableDesc::clone(old) } else { alteration.table.clone() };
         let (version, next_index) = (current.version + 1, lock.next_index);
         let mut notes = current.notes.clone();
@@ -112,9 +123,9 @@ async fn run(
         if !is_undone {
             next.repeat_hints(old, &alteration.table);
         }
-        let mut changes = changes.clone();
         changes.push(CatalogChange::ReplaceTable(Box::new(next)));
-        match services.change(changes).await {
+        let last = DdlServices { planned_on, ..services.clone() };
+        match last.change(changes).await {
             Ok(_) => return error.map_or(Ok(Directive::Go), Err),
             Err(e) if running.may_retry(&e).await? => {}
             Err(e) => return Err(e),

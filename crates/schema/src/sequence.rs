@@ -126,6 +126,23 @@ pub(crate) fn create(sequence: Arc<SequenceDesc>) -> CatalogChange {
     CatalogChange::CreateObject(Object::Sequence(sequence))
 }
 
+/// A job's change of a sequence, with the table's present owner and the sequence's present privileges and comment.
+/// These pass the job's holds.
+pub(crate) fn with_annotations(
+    mut change: CatalogChange,
+    catalog: &CatalogSnapshot,
+    owner: &str,
+) -> CatalogChange {
+    if let CatalogChange::CreateObject(sequence) | CatalogChange::ReplaceObject(sequence) = &mut change {
+        let head = sequence.head_mut();
+        owner.clone_into(&mut head.owner);
+        if let Some(stored) = catalog.sequence(head.id) {
+            head.notes.clone_from(&stored.head.notes);
+        }
+    }
+    change
+}
+
 /// Moves the sequences that a table owns into its new schema.
 pub(crate) fn moved_with(
     catalog: &meridian_catalog::CatalogSnapshot,

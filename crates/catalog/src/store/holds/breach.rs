@@ -24,7 +24,7 @@ use crate::store::{CatalogChange, Descriptor};
 pub struct Intent {
     /// The old and the new descriptors of existing objects. `None` stands for a dropped one.
     replaced: BTreeMap<ObjectId, (Descriptor, Option<Descriptor>)>,
-    /// The tables that get a new dependent.
+    /// The tables and sequences that get a new dependent.
     needed: BTreeSet<ObjectId>,
     /// The tables that get a new partition, heir or nested table.
     joined: BTreeSet<ObjectId>,
@@ -74,8 +74,9 @@ impl Intent {
 
     fn note_dependents(&mut self, old: Option<&Descriptor>, new: &Descriptor, catalog: &CatalogSnapshot) {
         let known = old.map(references_of).unwrap_or_default();
-        let is_table = |id: ObjectId| catalog.table(crate::TableId(id.0)).is_some();
-        for reference in references_of(new).iter().filter(|r| is_table(r.to.0) && !known.contains(r)) {
+        let is_relation =
+            |id: ObjectId| catalog.table(crate::TableId(id.0)).is_some() || catalog.sequence(id).is_some();
+        for reference in references_of(new).iter().filter(|r| is_relation(r.to.0) && !known.contains(r)) {
             self.needed.insert(reference.to.0);
             if reference.from.1 == Part::Whole
                 && matches!(new, Descriptor::Table(t) if t.materialized.is_none())
@@ -109,7 +110,7 @@ impl Hold {
             (Hold::Walks(_), Table(old), Some(Table(new))) => moves_rows(old, new),
             (Hold::Uses(_, part), Table(old), Some(Table(new))) => !keeps_part(old, new, part),
             (_, Table(old), Some(Table(new))) => bare_table(old) != bare_table(new),
-            (_, Descriptor::Object(old), Some(Descriptor::Object(new))) => is_redefined(old, new),
+            (_, Descriptor::Object(old), Some(Descriptor::Object(new))) => is_redefined(old, new, self),
             (_, Schema(old), Some(Schema(new))) => old.name != new.name,
             (_, Database(old), Some(Database(new))) => {
                 old.name != new.name || old.notes.regions != new.notes.regions
@@ -207,12 +208,12 @@ fn bare_table(table: &TableDesc) -> Bytes {
 }
 
 /// `true` if values or expressions that use the object may mean something else afterwards.
-fn is_redefined(old: &Object, new: &Object) -> bool {
+fn is_redefined(old: &Object, new: &Object, hold: Hold) -> bool {
     let mut new = new.clone();
     (new.head_mut().owner, new.head_mut().notes) = (old.head().owner.clone(), old.head().notes.clone());
     match (old, &mut new) {
         // Stored SQL names a sequence by its id, and its values are not computed twice.
-        (Object::Sequence(_), Object::Sequence(_)) => return false,
+        (Object::Sequence(_), Object::Sequence(_)) if matches!(hold, Hold::Uses(..)) => return false,
         (Object::Type(old), Object::Type(new)) => match (&old.kind, &mut Arc::make_mut(new).kind) {
             (TypeKind::Enum(old), TypeKind::Enum(new)) => new.retain(|label| old.contains(label)),
             (TypeKind::Domain(old), TypeKind::Domain(new)) if asks_no_more(old, new) => new.clone_from(old),

@@ -35,6 +35,7 @@ pub enum Hold {
     /// The table must not be altered, and must get no new partition, heir or nested table.
     Extends(TableId),
     /// Like `Extends`, and nothing new may depend on the table, because the job converts or drops parts of it.
+    /// A sequence that the job alters or drops is held in the same way.
     Replaces(TableId),
     /// The role must not be dropped or renamed.
     Role(RoleId),
@@ -116,6 +117,10 @@ impl Holds {
             holds.follow(*reference, catalog);
         }
         keys.iter().for_each(|key| holds.use_key(key, catalog));
+        for gone in before.columns.iter().filter(|old| after.columns.iter().all(|kept| kept.id != old.id)) {
+            let sequences = catalog.sequences_of(before.id, gone.id);
+            holds.extend(sequences.map(|sequence| Hold::Replaces(TableId(sequence.head.id.0))));
+        }
         holds.0.retain(|hold| hold.object() != Some(before.id.into()));
         let only_adds = !moves && breach::keeps_parts(before, after);
         holds.0.insert(if only_adds { Hold::Extends(before.id) } else { Hold::Replaces(before.id) });
