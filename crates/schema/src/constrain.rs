@@ -124,6 +124,8 @@ pub(crate) async fn run(services: &DdlServices, running: &Running) -> Result<Dir
         match running.conclude(services, changes, error.is_none()).await {
             Ok(true) => return error.map_or(Ok(Directive::Go), Err),
             Ok(false) => error = Some(cancelled()),
+            // A name that only this step gives has been taken meanwhile, and no later runner would get it either.
+            Err(e) if error.is_none() && e.state == SqlState::DUPLICATE_TABLE => error = Some(e),
             Err(e) if running.may_retry(&e).await? => {}
             Err(e) => return Err(e),
         }

@@ -80,7 +80,7 @@ async fn run(
     alteration: &Alteration,
     planned: &Arc<PlannedStatement>,
 ) -> Result<Directive> {
-    let error = match contained(rows(services, running, old, alteration, planned)).await {
+    let mut error = match contained(rows(services, running, old, alteration, planned)).await {
         Ok(Directive::Go) => None,
         // What is locked does not rest.
         Ok(Directive::Cancel | Directive::Pause) => Some(cancelled()),
@@ -127,6 +127,7 @@ async fn run(
         let last = DdlServices { planned_on, ..services.clone() };
         match last.change(changes).await {
             Ok(_) => return error.map_or(Ok(Directive::Go), Err),
+            Err(e) if !is_undone && e.state == SqlState::DUPLICATE_TABLE => error = Some(e),
             Err(e) if running.may_retry(&e).await? => {}
             Err(e) => return Err(e),
         }

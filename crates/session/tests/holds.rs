@@ -179,6 +179,19 @@ async fn a_rewrite_undoes_no_change_of_its_sequences() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_job_whose_new_name_was_taken_meanwhile_is_undone() {
+    let (world, mut s) = furnished(World::new().await).await;
+    run(&mut s, "create unique index by_a on t (a)").await;
+    let statement = "alter table t add constraint taken unique using index by_a, add check (a > 0)";
+    let told = beside(&world, statement, async |other| {
+        run(other, "create table taken ()").await;
+    });
+    let told = told.await;
+    assert!(told.contains("ERROR 42P07"), "{told}");
+    run(&mut s, "insert into t values (0, 1, 0, 1); drop index by_a").await;
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_new_heir_waits_for_an_unfinished_check() {
     for statement in ["alter table t add check (a > 0)", "begin; alter table t add check (a > 0); commit"] {
         let (world, mut s) = furnished(World::new().await).await;
