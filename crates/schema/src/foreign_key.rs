@@ -123,6 +123,7 @@ pub(crate) fn name_finder(table: &mut TableDesc, new: &NewIndex) -> bool {
     let is_same = |i: &&mut IndexDesc| {
         let own = i.columns.iter().map(|c| (c.column, c.direction));
         i.is_internal
+            && i.method == AccessMethod::Btree
             && i.state == IndexState::Public
             && own.eq(key.iter().copied())
             && i.columns.iter().all(|c| c.collation.is_none() && c.class.is_none() && !c.nulls_apart)
