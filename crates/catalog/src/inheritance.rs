@@ -6,6 +6,7 @@
 use std::collections::BTreeSet;
 
 use meridian_datum::DataType;
+use meridian_types::Gate;
 use prost::Message;
 
 use crate::descriptor::{CheckDesc, ColumnDesc, TableDesc, TableRef};
@@ -152,12 +153,15 @@ impl CatalogSnapshot {
         self.parents_of(table).filter(|parent| parent.passes_on(part)).count()
     }
 
-    /// `true` if `from` is the row type of a table that inherits from the table of `to`, or that is `OF` that type.
+    /// `true` if `from` is the row type of a descendant or a partition of the table of `to`, or of a table `OF` that type.
     pub fn is_subtype(&self, from: &DataType, to: &DataType) -> bool {
         let (DataType::User(from), DataType::User(to)) = (from, to) else { return false };
         self.table(TableId(from.oid)).is_some_and(|table| {
             table.notes.lineage.of_type == Some(ObjectId(to.oid))
                 || self.descendants(TableId(to.oid)).iter().any(|other| other.id == table.id)
+                // Nodes of version 5 cast a partition's row by position.
+                || self.has(Gate::Sql6)
+                    && self.partition_ancestors(table).iter().any(|above| above.id == TableId(to.oid))
         })
     }
 
