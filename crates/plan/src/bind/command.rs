@@ -220,7 +220,7 @@ impl Binder<'_> {
     /// The table, and its columns that are named.
     fn maintained_table(&mut self, t: &MaintainedTable) -> Result<(TableRef, Vec<ColumnId>)> {
         let table = self.command_table(&t.name)?;
-        let named = if t.columns.is_empty() { Vec::new() } else { self.copy_columns(&table, &t.columns)? };
+        let named = self.listed_columns(&table, &t.columns, true)?;
         let columns = named.into_iter().map(|ordinal| table.columns[ordinal].id).collect();
         Ok((table, columns))
     }

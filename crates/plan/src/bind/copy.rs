@@ -142,15 +142,25 @@ impl Binder<'_> {
         })
     }
 
-    pub(super) fn copy_columns(&self, table: &TableRef, names: &[(String, u32)]) -> Result<Vec<usize>> {
+    fn copy_columns(&self, table: &TableRef, names: &[(String, u32)]) -> Result<Vec<usize>> {
         if names.is_empty() {
             let is_copied = |i: &usize| !table.columns[*i].hidden && !table.columns[*i].generated;
             return Ok((0..table.columns.len()).filter(is_copied).collect());
         }
+        self.listed_columns(table, names, false)
+    }
+
+    /// The ordinals of the columns that COPY or ANALYZE lists.
+    pub(super) fn listed_columns(
+        &self,
+        table: &TableRef,
+        names: &[(String, u32)],
+        takes_generated: bool,
+    ) -> Result<Vec<usize>> {
         let mut out = Vec::with_capacity(names.len());
         for (n, at) in names {
             let ordinal = match table.column_by_name(n) {
-                Some((_, c)) if c.generated => {
+                Some((_, c)) if c.generated && !takes_generated => {
                     let message = format!("column \"{n}\" is a generated column");
                     return Err(SqlError::new(SqlState::INVALID_COLUMN_REFERENCE, message)
                         .with_detail("Generated columns cannot be used in COPY.")
