@@ -4,7 +4,7 @@ use meridian_catalog::Mark;
 use meridian_datum::{Result, SqlError, SqlState};
 use sqlparser::ast::{JoinConstraint, JoinOperator, TableWithJoins};
 
-use super::expr::{Clause, Cx};
+use super::expr::{Clause, Cx, position};
 use super::from::{FromItem, conjuncts, hide};
 use super::scope::{FromScope, Scope, ScopeColumn, ScopeTable};
 use super::{At, Binder, names_of, position_of};
@@ -71,7 +71,14 @@ impl Binder<'_> {
             JoinConstraint::On(e) => {
                 let both = left.scope.clone().join(right.scope.clone())?;
                 let mut scope = Scope::child(parent);
-                scope.from = hide(outside.clone()).join(both.clone())?;
+                scope.from = match hide(outside.clone()).join(both.clone()) {
+                    Ok(all) => all,
+                    // An alias of the join may hide the repeated name. If none does, the join with `outside` fails.
+                    Err(_) => {
+                        self.check_stored_call("a table's name within and beside a join", position(e))?;
+                        hide(outside.clone()).beside(both.clone())
+                    }
+                };
                 let condition = self.condition(e, &mut Cx::new(&scope, Clause::JoinOn))?;
                 (conjuncts(condition), both)
             }
