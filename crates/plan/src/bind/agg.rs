@@ -248,9 +248,14 @@ impl Binder<'_> {
             return Ok(e);
         }
         replace_negated_keys(&mut e, keys, &is_ungrouped);
+        let needs_merged = e.cols().iter().any(is_ungrouped);
+        replace_merged_keys(&mut e, keys, &is_ungrouped);
         let used = e.cols();
         if let Some(col) = used.iter().find(|col| is_ungrouped(*col)) {
             return Err(self.ungrouped(col, since));
+        }
+        if needs_merged {
+            self.check_stored_call("a grouped condition within AND or OR", 0)?;
         }
         self.check_stored_syntax("the negation of a grouped condition")?;
         Ok(e)
@@ -306,6 +311,28 @@ fn replace_negated_keys(e: &mut Expr, keys: &[(ColId, Expr)], is_ungrouped: &dyn
         }
     }
     e.for_each_child_mut(&mut |child| replace_negated_keys(child, keys, is_ungrouped));
+}
+
+/// Replaces the operands of an AND or an OR that make up a group key, such as a BETWEEN. The binder has merged the two
+/// lists into one.
+fn replace_merged_keys(e: &mut Expr, keys: &[(ColId, Expr)], is_ungrouped: &dyn Fn(ColId) -> bool) {
+    for (id, key) in keys {
+        let (parts, own) = match (&mut *e, key) {
+            (Expr::And(parts), Expr::And(own)) | (Expr::Or(parts), Expr::Or(own)) if own.len() > 1 => {
+                (parts, own)
+            }
+            _ => continue,
+        };
+        let is_key = |run: &[Expr]| {
+            own.iter().zip(run).all(|(a, b)| same_item(a, b))
+                && run.iter().any(|part| part.cols().iter().any(is_ungrouped))
+        };
+        while let Some(at) = parts.windows(own.len()).position(is_key) {
+            parts.drain(at + 1..at + own.len());
+            parts[at] = Expr::column(*id, DataType::Bool);
+        }
+    }
+    e.for_each_child_mut(&mut |child| replace_merged_keys(child, keys, is_ungrouped));
 }
 
 fn same_call(a: &AggregateCall, b: &AggregateCall) -> bool {
