@@ -251,8 +251,10 @@ impl<'h, 'b> Run<'h, 'b> {
         self.held_name(place).or_else(|| is_named.then(|| variable.to_owned()))
     }
 
+    /// `true` if a routine or the session has a cursor of this name.
     fn is_open(&self, name: &str) -> bool {
-        self.host.statement().deferred.cursor_place(name).is_some()
+        let stmt = self.host.statement();
+        stmt.deferred.cursor_place(name).is_some() || stmt.session.cursor_place(name).is_some()
     }
 
     /// Adds a cursor to `loop_cursors`, and declares a variable with its name that hides the bound one.
@@ -264,9 +266,7 @@ impl<'h, 'b> Run<'h, 'b> {
         let bound =
             Place { slot: self.frame.find(variable).expect("the cursor's query has run"), field: None };
         // Earlier releases gave loops no names, so their programs may have several of one name.
-        let name = self
-            .wanted_name(bound, variable)
-            .filter(|name| !self.is_open(name) && self.host.statement().session.cursor_place(name).is_none());
+        let name = self.wanted_name(bound, variable).filter(|name| !self.is_open(name));
         let name = name.unwrap_or_else(|| self.cursors(Cursors::unique_name));
         let ty = self.frame.type_at(bound).unwrap_or(DataType::Text);
         let value = self.convert(Datum::from(name.as_str()), &DataType::Text, &ty).await?;

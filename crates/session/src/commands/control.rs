@@ -309,6 +309,7 @@ impl Session {
             Discard::All => {
                 self.client.sequences.discard();
                 self.portals.clear();
+                self.client.note_cursors(&self.txn, &self.portals);
                 self.statements.close_named();
                 self.client.note_prepared(&mut self.statements);
                 self.plans.clear();

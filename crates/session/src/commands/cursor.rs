@@ -287,7 +287,7 @@ impl Client {
         Err(SqlError::new(SqlState::OBJECT_IN_USE, message))
     }
 
-    /// Shows the cursors in `pg_cursors`.
+    /// Shows the cursors in `pg_cursors`, and to routines, which must not take their names.
     pub(crate) fn note_cursors(&self, txn: &Txn, portals: &Portals) {
         let named = portals.all().filter(|(name, _)| !name.is_empty());
         let mut cursors: Vec<CursorInfo> = named

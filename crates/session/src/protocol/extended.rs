@@ -306,7 +306,9 @@ impl Session {
 
     /// Closes a portal; an unknown name is not an error.
     pub fn close_portal(&mut self, name: &str) {
-        self.portals.remove(name);
+        if self.portals.remove(name).is_some() && !name.is_empty() {
+            self.client.note_cursors(&self.txn, &self.portals);
+        }
     }
 
     /// Tells the session whether Sync has already arrived after the next Execute. If not, more statements may join the

@@ -137,6 +137,7 @@ impl Client {
                 txn.modes.may_begin_writing = modes.may_begin_writing && txn.modes.pinned.is_none();
                 portals.retain(|portal| portal.is_held_over() || portal.serial <= *created);
                 portals.fail_undone(writers);
+                self.note_cursors(txn, portals);
             }
             self.settings.lock().restore(settings);
             self.note_modes(txn);
