@@ -8,10 +8,10 @@ use std::sync::Arc;
 use meridian_datum::DataType;
 use meridian_datum::{Batch, Datum, Result, SqlError, SqlState};
 use meridian_plan::PlannedStatement;
-use meridian_plan::VariableType;
 use meridian_plan::routine::syntax::{Declared, Direction, Into, Opened, Sql, Target};
 
 use super::Wanted;
+use super::assign::Assigned;
 use super::postponed::Postponed;
 use super::sql::{Keys, Rows, apart};
 use super::steps::Run;
@@ -207,22 +207,33 @@ impl<'h, 'b> Run<'h, 'b> {
         for (at, (parameter, ty)) in parameters.iter().enumerate() {
             let given = arguments.iter().find(|(name, _)| name.as_ref() == Some(parameter));
             let (_, sql) = given.unwrap_or(&arguments[at]);
-            let (value, from) = self.value(sql).await?;
-            let (VariableType::Value(ty), _) = self.declared(ty, &declaration.kept)? else {
-                return Err(SqlError::unsupported("a row as the argument of a cursor"));
-            };
-            values.push((parameter, self.convert(value, &from, &ty).await?, ty));
+            let (ty, _) = self.declared(ty, &declaration.kept)?;
+            values.push((Slot::new(parameter.as_str(), ty), self.assigned(sql).await?));
         }
         let later = self.frame.hide_after(declaration);
         self.frame.enter(&declaration.name);
-        for (parameter, value, ty) in values {
-            self.frame.declare(Slot::value(parameter, ty, value));
+        let rows = self.rows_over(values, query, wanted).await;
+        self.frame.leave();
+        self.frame.restore(later);
+        rows
+    }
+
+    /// Declares the parameters of a cursor with their values, and runs its query.
+    async fn rows_over(
+        &mut self,
+        parameters: Vec<(Slot<'b>, Assigned)>,
+        query: &Sql,
+        wanted: Wanted,
+    ) -> Result<Rows> {
+        for (parameter, value) in parameters {
+            let name = parameter.name.clone();
+            self.frame.declare(parameter);
+            let slot = self.frame.find(&name).expect("just declared");
+            self.put(Place { slot, field: None }, value).await?;
         }
         self.keeps_keys = true;
         let rows = self.statement(query, wanted).await;
         self.keeps_keys = false;
-        self.frame.leave();
-        self.frame.restore(later);
         rows
     }
 
