@@ -47,12 +47,14 @@ impl Run<'_, '_> {
     pub(super) async fn return_next(&mut self, value: Option<&Sql>) -> Result<()> {
         let variable = value.and_then(|sql| self.frame.named_by(&sql.text)).map(|slot| self.frame.slot(slot));
         let width = self.routine.map_or(0, |routine| routine.columns.len());
-        let row = match variable {
+        let mut row = match variable {
             Some(slot) if matches!(slot.held, Held::Row(None)) => return Err(unassigned(&slot.name)),
-            // Unlike RETURN, it gives a row of NULLs for a variable that has not been assigned.
-            Some(slot) if slot.is_absent && width > 0 => vec![Datum::Null; width],
             _ => self.row_to_return(value).await?,
         };
+        // Unlike RETURN, it gives a row of NULLs for NULL.
+        if row.is_empty() {
+            row.resize(width, Datum::Null);
+        }
         self.hold(std::slice::from_ref(&row))?;
         self.rows.push(row);
         Ok(())
