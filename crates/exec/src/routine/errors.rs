@@ -84,6 +84,10 @@ impl<'h, 'b> Run<'h, 'b> {
                 _ => parts.push((name.as_str(), text)),
             }
         }
+        // A client would take this code for a success.
+        if raise.level == Level::Exception && state == SqlState::SUCCESSFUL_COMPLETION {
+            state = SqlState::RAISE_EXCEPTION;
+        }
         let mut error = SqlError::new(state, message.unwrap_or_else(|| state.code().to_owned()));
         for (name, text) in parts {
             error = match name {
