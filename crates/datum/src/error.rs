@@ -219,6 +219,15 @@ impl SqlError {
         self
     }
 
+    /// Adds a line to the context, behind those of the places further in.
+    pub fn with_outer_context(mut self, line: String) -> Self {
+        self.0.context = Some(match self.0.context.take() {
+            Some(inner) => inner + "\n" + line.as_str(),
+            None => line,
+        });
+        self
+    }
+
     /// Names the constraint violated.
     pub fn with_constraint(mut self, constraint: impl Into<String>) -> Self {
         self.0.constraint = Some(constraint.into());

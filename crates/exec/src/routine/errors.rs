@@ -11,6 +11,8 @@ impl<'h, 'b> Run<'h, 'b> {
     pub(super) async fn raise(&mut self, raise: &'b Raise) -> Result<()> {
         let is_bare = raise.format.is_none() && raise.condition.is_none() && raise.options.is_empty();
         if is_bare {
+            // The error keeps the place where it first came up.
+            self.is_error_placed = !self.caught.is_empty();
             return Err(self.caught.last().cloned().unwrap_or_else(|| {
                 let message = "RAISE without parameters cannot be used outside an exception handler";
                 SqlError::new(SqlState::STACKED_DIAGNOSTICS, message)

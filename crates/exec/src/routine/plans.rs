@@ -533,7 +533,7 @@ pub(super) fn in_statement(error: SqlError, text: &str) -> SqlError {
     if text.contains('\0') {
         return error.without_position();
     }
-    error.without_position().with_context(|| format!("SQL statement \"{text}\""))
+    error.without_position().with_outer_context(format!("SQL statement \"{text}\""))
 }
 
 /// Refuses a statement that needs a transaction of its own.

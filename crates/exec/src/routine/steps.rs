@@ -6,7 +6,9 @@ use std::sync::Arc;
 use futures::future::BoxFuture;
 use meridian_datum::{DataType, Datum, Result, SqlError, SqlState};
 use meridian_plan::VariableType;
-use meridian_plan::routine::syntax::{Action, Block, Declared, Into, Kept, Level, Source, Sql, Step, Target};
+use meridian_plan::routine::syntax::{
+    Action, Block, Declared, Into, Kept, Level, Over, Source, Sql, Step, Target,
+};
 use meridian_plan::routine::{Routine, condition_matches};
 use smallvec::SmallVec;
 
@@ -56,6 +58,8 @@ pub struct Run<'h, 'b> {
     pub(super) row_count: u64,
     /// What the handlers around this place have caught, the innermost last.
     pub(super) caught: Vec<SqlError>,
+    /// The error on its way out has this call's line in its context.
+    pub(super) is_error_placed: bool,
     /// Steps since others had their turn.
     steps: u32,
     /// The next query is a cursor's.
@@ -99,6 +103,7 @@ impl<'h, 'b> Run<'h, 'b> {
             meter: Meter::new(),
             row_count: 0,
             caught: Vec::new(),
+            is_error_placed: false,
             steps: 0,
             keeps_keys: false,
             prints_parameters: None,
@@ -110,7 +115,7 @@ impl<'h, 'b> Run<'h, 'b> {
     /// Runs the statements of a function in SQL: the rows of the last one.
     pub(super) async fn sql_function(&mut self, statements: &[Sql]) -> Result<Vec<Vec<Datum>>> {
         let routine = self.routine.expect("SQL functions have descriptors");
-        let of = |e: SqlError| e.with_context(|| format!("SQL function \"{}\"", routine.desc.head.name));
+        let of = |e: SqlError| e.with_outer_context(format!("SQL function \"{}\"", routine.desc.head.name));
         let (mut last, gives_one) = (None, !routine.desc.returns_set && !is_void(routine));
         for (at, sql) in statements.iter().enumerate() {
             let is_result = gives_one && at + 1 == statements.len();
@@ -309,6 +314,7 @@ impl<'h, 'b> Run<'h, 'b> {
             let (session, cancel) = (statement.session.clone(), statement.cancel.clone());
             cancel.guard(session.audit_caught(&error)).await??;
         }
+        self.is_error_placed = false;
         // Its cursor was opened after the mark.
         self.open_query = None;
         let catalog = self.catalog_of_rows();
@@ -363,9 +369,12 @@ impl<'h, 'b> Run<'h, 'b> {
         }
     }
 
-    /// Says in which statement of the routine an error came up.
-    fn at(&self, error: SqlError, line: u32, what: &str) -> SqlError {
-        error.with_context(|| self.context(line, what))
+    /// Says in which statement of the routine an error came up, unless a statement within that one has said so.
+    fn at(&mut self, error: SqlError, line: u32, what: &str) -> SqlError {
+        if std::mem::replace(&mut self.is_error_placed, true) {
+            return error;
+        }
+        error.with_outer_context(self.context(line, what))
     }
 
     pub(super) fn context(&self, line: u32, what: &str) -> String {
@@ -426,14 +435,15 @@ impl<'h, 'b> Run<'h, 'b> {
                     continue;
                 }
                 Action::Case { variable, value, branches, otherwise } => {
-                    let (value, ty) = self.value(value).await?;
+                    let (value, ty) = self.value(value).await.map_err(|e| self.at(e, step.line, "CASE"))?;
                     self.frame.enter("");
                     self.frame.declare(Slot::value(variable, ty, value));
-                    let chosen = self.branch(branches).await?;
+                    let chosen = self.branch(branches).await.map_err(|e| self.at(e, step.line, "CASE"))?;
                     self.frame.leave();
                     let chosen = chosen.or(otherwise.as_deref()).ok_or_else(|| {
-                        SqlError::new(SqlState::CASE_NOT_FOUND, "case not found")
-                            .with_hint("CASE statement is missing ELSE part.")
+                        let error = SqlError::new(SqlState::CASE_NOT_FOUND, "case not found")
+                            .with_hint("CASE statement is missing ELSE part.");
+                        self.at(error, step.line, "CASE")
                     })?;
                     later.push(std::mem::replace(&mut steps, chosen));
                     continue;
@@ -456,9 +466,6 @@ impl<'h, 'b> Run<'h, 'b> {
             match done {
                 Ok(Flow::Next) => {}
                 Ok(flow) => return Ok(flow),
-                Err(error) if matches!(step.action, Action::Block(_) | Action::Loop { .. }) => {
-                    return Err(error);
-                }
                 Err(error) => return Err(self.at(error, step.line, name_of(&step.action))),
             }
         }
@@ -617,7 +624,15 @@ fn name_of(action: &Action) -> &'static str {
         Action::Assign(..) => "assignment",
         Action::If(..) => "IF",
         Action::Case { .. } => "CASE",
-        Action::Loop { .. } => "LOOP",
+        Action::Loop { over, .. } => match over {
+            Over::Forever => "LOOP",
+            Over::While(_) => "WHILE",
+            Over::Numbers { .. } => "FOR with integer loop variable",
+            Over::Rows { source: Source::Text(_), .. } => "FOR over SELECT rows",
+            Over::Rows { .. } => "FOR over EXECUTE statement",
+            Over::Cursor { .. } => "FOR over cursor",
+            Over::Elements { .. } => "FOREACH over array",
+        },
         Action::Leave { goes_on: true, .. } => "CONTINUE",
         Action::Leave { .. } => "EXIT",
         Action::Return(_) => "RETURN",
