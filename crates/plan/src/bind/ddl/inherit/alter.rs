@@ -11,6 +11,7 @@ use meridian_datum::{Result, SqlError, SqlState};
 use super::define::check_alike;
 use super::{conflicting_check, duplicate_check};
 use crate::bind::ddl::DdlBinder;
+use crate::bind::ddl::alter_rename::generated_over;
 use crate::bind::ddl::stored::plain_ident;
 use crate::bind::definition::{definition_of, new_columns};
 use crate::bind::name_of;
@@ -110,7 +111,7 @@ impl DdlBinder<'_> {
         actions: &[AlterAction],
         is_only: bool,
     ) -> Result<Vec<TableAction>> {
-        let (mut ops, mut dropped) = (Vec::new(), Vec::new());
+        let (mut ops, mut dropped) = (Vec::new(), Vec::<NamedPart>::new());
         for Descending { op, effect, part, reached } in passed {
             meridian_datum::tick(64);
             let arrivals =
@@ -126,7 +127,7 @@ impl DdlBinder<'_> {
                     continue;
                 }
                 Effect::Drop if has_other_source || child.hint(part, Hint::Inherited).is_none() => continue,
-                Effect::Drop => dropped.push(part.clone()),
+                Effect::Drop => dropped.extend(self.dropped_with(child, part)?),
                 Effect::Adjust if is_only => continue,
                 _ if is_only => return Err(needs_children(op, part)),
                 Effect::Redefine if has_other_source => return Err(inherited(op, part, child)),
@@ -157,6 +158,20 @@ impl DdlBinder<'_> {
             reached.insert(child.id);
         }
         Ok(ops)
+    }
+
+    /// A dropped part, and the generated columns and checks that go with it. None can stand in for a new one.
+    fn dropped_with(&mut self, child: &TableRef, part: &NamedPart) -> Result<Vec<NamedPart>> {
+        let NamedPart::Column(name) = part else { return Ok(vec![part.clone()]) };
+        let mut columns = generated_over(self.ctx.snapshot, child, name)?;
+        columns.extend(child.column_by_name(name).map(|(ordinal, _)| (ordinal, name.clone())));
+        let mut parts = Vec::new();
+        for (ordinal, name) in columns {
+            let (_, checks) = self.users_of_dropped_column(child, ordinal)?;
+            parts.extend(checks.into_iter().map(|check| NamedPart::Check(check.name.clone())));
+            parts.push(NamedPart::Column(name));
+        }
+        Ok(parts)
     }
 
     /// Accepts a child's column in place of a new inherited one.
