@@ -27,6 +27,10 @@ fn adds_constraint(action: &TableAction, name: &str) -> bool {
     matches!(action, TableAction::AddConstraint { constraint, .. } if constraint.name.as_deref() == Some(name))
 }
 
+fn adds_column(actions: &[AlterAction], name: &str) -> bool {
+    actions.iter().any(|a| matches!(a, AlterAction::AddColumn { column, .. } if column.name == name))
+}
+
 impl DdlBinder<'_> {
     /// `ALTER TABLE` of a partitioned table or of a partition.
     pub(in crate::bind::ddl) fn alter_partitioned(
@@ -62,7 +66,7 @@ impl DdlBinder<'_> {
         for partition in below.iter().filter(|_| !passed.is_empty()) {
             passed.iter().try_for_each(|op| refuse_key(partition, op))?;
             let reaching = self.reaching(&table, partition, &passed, &actions)?;
-            let own = self.alter_own_part(&table, partition, &reaching)?;
+            let own = self.alter_own_part((&table, &actions), partition, &reaching)?;
             let own = self.merge_constraints((&table, &actions), partition, &own)?;
             self.check_new_keys(partition, &own)?;
             if !own.is_empty() {
@@ -243,9 +247,10 @@ impl DdlBinder<'_> {
     }
 
     /// Binds a parent's actions for a partition. A constraint for which the partition has a spare index is left out.
+    /// `above` are the bound actions of `root`.
     fn alter_own_part(
         &mut self,
-        root: &TableRef,
+        (root, above): (&TableRef, &[AlterAction]),
         partition: &TableRef,
         operations: &[TableAction],
     ) -> Result<Vec<AlterAction>> {
@@ -257,6 +262,8 @@ impl DdlBinder<'_> {
             {
                 let mut d = crate::bind::definition::definition_of(self.ctx.snapshot, partition);
                 d.exclusion_keys.clear();
+                // The namesake of a new column is dropped, with its indexes.
+                d.columns.iter_mut().filter(|c| adds_column(above, &c.name)).for_each(|c| c.name.clear());
                 let known = d.indexes.len();
                 // A constraint that needs the statement's other actions is a new one.
                 is_there = self.constraint(constraint, false, &mut d).is_ok()
@@ -320,8 +327,10 @@ impl DdlBinder<'_> {
                     }
                     ConstraintKind::PrimaryKey(key) => {
                         let is_plain = !key.is_temporal && constraint.timing == Timing::Immediate;
+                        let mut columns = key.columns.iter().map(|(column, _)| column).chain(&key.include);
                         // If the root has a key, the statement drops it, and the partition's too.
                         let is_there = is_plain
+                            && !columns.any(|column| adds_column(actions, &name_of(column)))
                             && root.primary.constraint_oid.is_none()
                             && has_primary_key(partition, key);
                         constraint.name = None;
