@@ -61,6 +61,8 @@ impl DdlBinder<'_> {
                     }
                     // The index must hold duplicates until the check runs, so it works like an exclusion constraint.
                     (index.unique, index.excluded) = (false, Some(Excluded::Duplicate(c.timing)));
+                    // No foreign key can refer to it.
+                    d.keys.pop();
                 }
                 Ok(())
             }

@@ -3,7 +3,8 @@
 use std::borrow::Cow;
 
 use meridian_catalog::{
-    ColumnDesc, ForeignKeyDesc, IndexDesc, IndexId, KeyAction, Part, Relation, TableRef, Timing, quote_ident,
+    ColumnDesc, Excluded, ForeignKeyDesc, IndexDesc, IndexId, KeyAction, Part, Relation, TableRef, Timing,
+    quote_ident,
 };
 use meridian_datum::commit_timestamp::misplaced;
 use meridian_datum::{CastContext, DataType, Result, SqlError, SqlState, can_cast};
@@ -76,12 +77,18 @@ impl DdlBinder<'_> {
         let is_key =
             |key: &Vec<usize>| key.len() == referenced.len() && key.iter().all(|o| referenced.contains(o));
         if !k.has_period && !keys.iter().any(is_key) {
-            if let Parent::Other(table) = &parent
-                && table
+            let is_deferrable = match &parent {
+                Parent::Itself => d.indexes.iter().any(|i| {
+                    let columns: Vec<usize> = i.columns.iter().map(|(ordinal, _)| *ordinal).collect();
+                    matches!(i.excluded, Some(Excluded::Duplicate(_) | Excluded::DuplicateKey(_)))
+                        && is_key(&columns)
+                }),
+                Parent::Other(table) => table
                     .indexes
                     .iter()
-                    .any(|i| i.is_shown_unique() && !i.unique && is_key(&table.index_ordinals(i)))
-            {
+                    .any(|i| i.is_shown_unique() && !i.unique && is_key(&table.index_ordinals(i))),
+            };
+            if is_deferrable {
                 let message = format!(
                     "cannot use a deferrable unique constraint for referenced table \"{parent_name}\""
                 );
