@@ -84,7 +84,11 @@ impl DdlBinder<'_> {
             );
             return Err(SqlError::new(SqlState::SYNTAX_ERROR, message).at(at));
         }
-        if said_null && !d.columns[ordinal].nullable {
+        // Before PostgreSQL 18, a primary key overrides NULL.
+        let says_not_null =
+            |o: &&ColumnOption| matches!(o, ColumnOption::NotNull { .. } | ColumnOption::Identity(..));
+        let is_declared = serial || self.postgres_version().is_18() || options.iter().any(says_not_null);
+        if said_null && is_declared && !d.columns[ordinal].nullable {
             let message = format!(
                 "conflicting NULL/NOT NULL declarations for column \"{}\" of table \"{}\"",
                 d.columns[ordinal].name, d.table
