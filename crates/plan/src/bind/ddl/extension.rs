@@ -197,7 +197,7 @@ impl DdlBinder<'_> {
             let roots = [dropped.roots.as_slice(), &[ObjectId(extension.object)]].concat();
             if !self.with_users(&roots, true).is_ok_and(|all| size(&all) == size(dropped)) {
                 let what = format!(
-                    "DROP SCHEMA ... CASCADE of the extension {}, which other schemas use,",
+                    "dropping the schema of the extension {}, which other schemas use,",
                     extension.name
                 );
                 return Err(SqlError::unsupported(what).with_hint(DROP_HINT));

@@ -199,6 +199,14 @@ impl DdlBinder<'_> {
             roots.extend(left);
             dropped = self.with_users(&roots, true)?;
         }
+        let extensions: Vec<_> = schemas.iter().flat_map(|id| self.extensions_in(*id)).collect();
+        let told = self.effects.notices.len();
+        if !cascade && !extensions.is_empty() {
+            roots.extend(extensions.iter().map(|extension| ObjectId(extension.object)));
+            self.with_users(&roots, false)?;
+        }
+        self.refuse_other_users(&extensions, &dropped)?;
+        self.effects.notices.truncate(told);
         let snapshot = self.ctx.snapshot;
         // Publications name schemas, too.
         let members = schemas.iter().flat_map(|id| snapshot.users((*id).into())).map(|user| user.from);
