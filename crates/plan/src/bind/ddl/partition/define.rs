@@ -296,6 +296,8 @@ impl DdlBinder<'_> {
                 later.push((ordinal, option));
             }
         }
+        // The partition's own constraints cannot have the names of the keys that it inherits.
+        d.constraints.extend(parent.foreign_keys.iter().map(|key| key.name.clone()));
         let mut said_null = false;
         for (ordinal, option) in later {
             self.column_option(option, ordinal, &mut said_null, d)?;
@@ -325,10 +327,8 @@ impl DdlBinder<'_> {
         for index in parent.all_indexes().filter(|i| parent.is_named(i)) {
             self.like_index((parent, index), &places, d)?;
         }
-        for key in self.inherited_keys(parent, &d.columns) {
-            d.constraints.push(key.name.clone());
-            d.foreign_keys.push(key);
-        }
+        let keys = self.inherited_keys(parent, &d.columns);
+        d.foreign_keys.extend(keys);
         Ok(())
     }
 
