@@ -8,7 +8,7 @@ use meridian_catalog::{
 use meridian_datum::{Result, SqlError, SqlState};
 
 use super::DdlBinder;
-use super::column::room_for_column;
+use super::column::{refuse_system_name, room_for_column};
 use super::inherit::Heritage;
 use super::name::choose_name;
 use super::sequence::NEXT_OF_NEW;
@@ -270,6 +270,7 @@ impl DdlBinder<'_> {
 
 /// The ordinal of the inherited column into which a copied one is merged. `None` if there is room for a new one.
 fn place_for(name: &str, heritage: &Heritage, d: &mut Definition) -> Result<Option<usize>> {
+    refuse_system_name(name)?;
     let merged = heritage.claim(name, d);
     if merged.is_none() && d.columns.iter().any(|known| known.name == name) {
         let message = format!("column \"{name}\" specified more than once");

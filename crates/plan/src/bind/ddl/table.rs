@@ -5,7 +5,7 @@ use meridian_datum::{DataType, Result, SqlError, SqlState};
 use meridian_types::Gate;
 use sqlparser::ast;
 
-use super::column::room_for_column;
+use super::column::{refuse_system_name, room_for_column};
 use super::name::choose_name;
 use super::parameters::storage_parameters;
 use super::region::lie_by_region;
@@ -282,6 +282,7 @@ impl DdlBinder<'_> {
                 let message = format!("column \"{name}\" specified more than once");
                 return Err(SqlError::new(SqlState::DUPLICATE_COLUMN, message));
             }
+            refuse_system_name(&name)?;
             room_for_column(i)?;
             let ty = self.with_binder(|b| b.declared_type(col));
             self.check_storable(&name, &ty)?;
