@@ -6,6 +6,7 @@ use crate::datum::Datum;
 use crate::error::Result;
 use crate::func::{trigram, trigrams};
 use crate::plain::citext;
+use crate::regex::Alphabet;
 
 pub(super) static TRIGRAMS: Class = Class {
     method: Method::Gin,
@@ -41,6 +42,8 @@ fn tokens(value: &Datum, out: &mut Tokens) {
 /// A pattern of LIKE that matches at least the texts that a regular expression does. It has the literal characters
 /// before the first group, bracket or escape, and none if there are alternatives.
 fn like_of(regex: &str) -> String {
+    // A collation's mark is no part of the pattern.
+    let (_, regex) = Alphabet::of(regex);
     let mut like = String::from("%");
     if regex.contains('|') || regex.starts_with('*') {
         return like;

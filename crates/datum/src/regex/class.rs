@@ -36,7 +36,7 @@ impl Alphabet {
     }
 
     /// A pattern's alphabet, and the pattern without its mark.
-    pub(super) fn of(pattern: &str) -> (Alphabet, &str) {
+    pub(crate) fn of(pattern: &str) -> (Alphabet, &str) {
         let marked = |alphabet: Alphabet| Some((alphabet, pattern.strip_prefix(alphabet.mark())?));
         marked(Alphabet::Ascii).or_else(|| marked(Alphabet::Icu)).unwrap_or((Alphabet::Libc, pattern))
     }
