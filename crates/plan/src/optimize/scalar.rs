@@ -10,6 +10,7 @@
 //! An EXISTS that cannot be a semi join, as beside an OR, is the same join without an aggregate: it is true where a key is found.
 //!
 //! The join reads rows that the subquery would never have seen. So it is made only where nothing can fail on them.
+//! It may also yield the rows in another order, so it is not made above a sort.
 
 use meridian_datum::{DataType, Datum};
 
@@ -46,9 +47,28 @@ pub(super) fn runs_by_row(e: &Expr) -> bool {
     e.any(&mut |e| matches!(e, Expr::Unplanned(u) if !u.rel.free_cols().is_empty()))
 }
 
+/// `true` if the query has given the rows an order. Volatile and set-returning items of a select list are computed
+/// above its own ORDER BY, and queries rely on the order of a sorted subquery.
+fn is_sorted(rel: &Rel) -> bool {
+    match rel {
+        Rel::Sort { .. } | Rel::DistinctOn { .. } => true,
+        Rel::Project { input, .. }
+        | Rel::Filter { input, .. }
+        | Rel::Guard { input }
+        | Rel::Lock { input, .. }
+        | Rel::Limit { input, .. } => is_sorted(input),
+        // The sort for a window's own keys promises nothing above it.
+        Rel::Window { input, partition, order, .. } => {
+            partition.is_empty() && order.is_empty() && is_sorted(input)
+        }
+        Rel::Join { left, lateral: true, .. } => is_sorted(left),
+        _ => false,
+    }
+}
+
 /// The rows, joined with what replaces subqueries of the expressions over them.
 pub(super) fn join<'e>(rel: Rel, exprs: impl IntoIterator<Item = &'e mut Expr>, est: &Estimator<'_>) -> Rel {
-    if !est.guide.enabled.has(crate::PlanMethod::ScalarJoin) {
+    if !est.guide.enabled.has(crate::PlanMethod::ScalarJoin) || is_sorted(&rel) {
         return rel;
     }
     exprs.into_iter().filter(|e| runs_by_row(e)).fold(rel, |rel, e| join_within(rel, e, est))
@@ -56,6 +76,9 @@ pub(super) fn join<'e>(rel: Rel, exprs: impl IntoIterator<Item = &'e mut Expr>, 
 
 /// Whether a subquery of the expression is better a join even if it is computed for only so many rows of `rel`.
 pub(super) fn prefers_join(e: &Expr, rel: &Rel, rows: f64, est: &Estimator<'_>) -> bool {
+    if is_sorted(rel) {
+        return false;
+    }
     e.any(&mut |e| {
         matches!(e, Expr::Unplanned(u)
             if Grouped::of(u, &rel.col_set()).is_some_and(|made| made.is_cheaper(u, (rel, rows), est)))
