@@ -211,7 +211,9 @@ impl DataType {
     pub fn base(&self) -> DataType {
         match self {
             DataType::User(t) => t.base().map_or_else(|| self.clone(), DataType::base),
-            DataType::Array(e) if matches!(**e, DataType::User(_)) => DataType::array(e.base()),
+            DataType::Array(e) if matches!(**e, DataType::User(_) | DataType::Array(_)) => {
+                DataType::array(e.base())
+            }
             other => other.clone(),
         }
     }

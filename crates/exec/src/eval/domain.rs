@@ -1,32 +1,47 @@
 //! What domains ask of values.
 
-use meridian_datum::{Datum, Result, SqlError, SqlState};
+use meridian_datum::{DataType, Datum, Result, SqlError, SqlState};
 use meridian_plan::DomainRules;
 
 use super::Scope;
 use super::scalar::Row;
 use crate::context::{Ctx, Statement};
 
+type Parts<'a> = Vec<(&'a Datum, &'a DomainRules)>;
+
+/// Calls `f` with the value, or with its elements through as many arrays as the type has.
+fn each_element<'a>(value: &'a Datum, ty: &DataType, f: &mut dyn FnMut(&'a Datum)) {
+    match (ty.element(), value) {
+        (None, _) => f(value),
+        (Some(element), Datum::Array(array)) => {
+            for value in array.elements() {
+                each_element(value, &element, f);
+            }
+        }
+        _ => {}
+    }
+}
+
 /// The values that rules are about, each with its own: the value or its elements, and their fields at any depth.
-fn parts<'a>(value: &'a Datum, rules: &'a DomainRules, out: &mut Vec<(&'a Datum, &'a DomainRules)>) {
-    let values = match value {
-        Datum::Array(array) if rules.ty.is_array() => array.elements(),
-        _ if rules.ty.is_array() => &[],
-        _ => std::slice::from_ref(value),
-    };
-    for value in values {
+fn parts<'a>(value: &'a Datum, rules: &'a DomainRules, out: &mut Parts<'a>) {
+    each_element(value, &rules.ty, &mut |value| {
+        if !rules.fields.is_empty() {
+            parts_of_fields(value, rules, out);
+        }
+        out.push((value, rules));
+    });
+}
+
+fn parts_of_fields<'a>(value: &'a Datum, rules: &'a DomainRules, out: &mut Parts<'a>) {
+    match value {
         // A domain may lie over an array of rows.
-        let rows = match value {
-            Datum::Array(array) => array.elements(),
-            row => std::slice::from_ref(row),
-        };
-        for row in rows.iter().filter(|_| !rules.fields.is_empty()) {
-            let Datum::Record(fields) = row else { continue };
+        Datum::Array(array) => array.elements().iter().for_each(|row| parts_of_fields(row, rules, out)),
+        Datum::Record(fields) => {
             for (at, rules) in &rules.fields {
                 fields.get(*at).into_iter().for_each(|field| parts(field, rules, out));
             }
         }
-        out.push((value, rules));
+        _ => {}
     }
 }
 

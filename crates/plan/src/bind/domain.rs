@@ -15,12 +15,16 @@ use super::{Binder, Resolver};
 use crate::expr::{DomainRules, Expr};
 use crate::lower::Lowerer;
 
-/// The array over another domain that lies beneath a domain. Its rules are for the elements.
-fn array_beneath(ty: &DataType) -> Option<&DataType> {
-    let DataType::User(domain) = ty else { return None };
-    match domain.base()? {
-        array @ DataType::Array(_) if array.is_domain() => Some(array),
-        other => array_beneath(other),
+/// The array over another domain that lies beneath a domain. Its rules are for the elements. Beneath an array over such
+/// a domain lies an array of those arrays.
+fn array_beneath(ty: &DataType) -> Option<DataType> {
+    match ty {
+        DataType::Array(element) => array_beneath(element).map(DataType::array),
+        DataType::User(domain) => match domain.base()? {
+            array @ DataType::Array(_) if array.is_domain() => Some(array.clone()),
+            other => array_beneath(other),
+        },
+        _ => None,
     }
 }
 
@@ -37,7 +41,7 @@ impl Binder<'_> {
         self.params.note_domain(&expr, &base);
         let context = super::types::fitting_context(&expr, &base, context);
         let input = match array_beneath(to) {
-            Some(array) => self.make_domain(expr, array, context, at)?,
+            Some(array) => self.make_domain(expr, &array, context, at)?,
             None => self.coerce(expr, &base, context, at)?,
         };
         let of = to.user_type().expect("a domain is a user's type");
@@ -92,14 +96,18 @@ impl Binder<'_> {
     }
 
     fn field_rules(&mut self, ty: &DataType) -> Result<Vec<(usize, DomainRules)>> {
-        let row = ty.base();
-        let row = row.element().unwrap_or(row).base();
+        let mut row = ty.base();
+        while let Some(element) = row.element() {
+            row = element;
+        }
         let mut all = Vec::new();
         let types = row.fields().iter().enumerate().flat_map(|(at, field)| {
-            array_beneath(&field.ty).into_iter().chain([&field.ty]).map(move |ty| (at, ty))
+            let levels: Vec<DataType> =
+                std::iter::successors(Some(field.ty.clone()), array_beneath).collect();
+            levels.into_iter().rev().map(move |ty| (at, ty))
         });
         for (at, ty) in types {
-            let fields = self.field_rules(ty)?;
+            let fields = self.field_rules(&ty)?;
             let mut rules =
                 DomainRules { ty: ty.clone(), not_null: false, checks: Vec::new(), fields, is_test: false };
             if let Some(of) = ty.user_type().filter(|_| ty.is_domain()) {
