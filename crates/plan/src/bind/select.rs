@@ -7,6 +7,7 @@
 use std::collections::HashSet;
 
 use meridian_datum::{DataType, Result, SqlError, SqlState};
+use meridian_introspection::CatalogFunction;
 use meridian_types::Gate;
 use sqlparser::ast::{self, Distinct, GroupByExpr, SelectItem, SelectItemQualifiedWildcardKind};
 
@@ -542,10 +543,19 @@ impl Binder<'_> {
         distinct_on: Option<Vec<OutputKey>>,
     ) -> Result<BoundQuery> {
         let is_key = |at: usize| sort.iter().any(|s| matches!(s.key, OutputKey::Item(key, _) if key == at));
+        let may_be_late = |at: usize, e: &Expr| {
+            !is_key(at) && !sort.iter().any(|s| crate::same::same_form(s.key.expr(), e))
+        };
+        let sets_late = items.iter().enumerate().any(|(at, item)| {
+            let e = &item.named.expr;
+            e.any(&mut |e| matches!(e, Expr::Session { function: CatalogFunction::SetConfig, .. }))
+                && may_be_late(at, e)
+        });
         let is_late = |(at, item): (usize, &Item)| {
-            !item.named.expr.may_precede_sort()
-                && !is_key(at)
-                && !sort.iter().any(|s| crate::same::same_form(s.key.expr(), &item.named.expr))
+            let e = &item.named.expr;
+            // Even a stable routine may read the setting that another item makes for its row.
+            let may_read_setting = sets_late && e.any(&mut |e| matches!(e, Expr::Routine { .. }));
+            (may_read_setting || !e.may_precede_sort()) && may_be_late(at, e)
         };
         let late: Vec<bool> = items.iter().enumerate().map(is_late).collect();
         if !sort.is_empty() && !is_distinct && distinct_on.is_none() && late.contains(&true) {
