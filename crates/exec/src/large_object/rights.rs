@@ -54,11 +54,11 @@ fn grant(stmt: &Statement, oid: u32, head: &mut Head, change: GrantChange) -> Re
         own.max_by_key(|(_, options)| options.each().count()).unwrap_or((who.role, Privileges::NONE))
     };
     if privileges.is_empty() {
-        let done = if change.revoke { "could be revoked" } else { "were granted" };
-        stmt.session.warn(SqlError::new(
-            SqlState::PRIVILEGE_NOT_GRANTED,
-            format!("no privileges {done} for \"large object {oid}\""),
-        ));
+        let (state, done) = match change.revoke {
+            true => (SqlState::PRIVILEGE_NOT_REVOKED, "could be revoked"),
+            false => (SqlState::PRIVILEGE_NOT_GRANTED, "were granted"),
+        };
+        stmt.session.warn(SqlError::new(state, format!("no privileges {done} for \"large object {oid}\"")));
     }
     let change = GrantChange { by, privileges, ..change };
     list.refuse_circle(&change, head.owner)?;
