@@ -230,6 +230,13 @@ fn timestamp(bytes: &[u8]) -> Result<i64> {
     Ok(us)
 }
 
+/// Whether the oid in an array or a row shows that it has another type than the expected one. Only built-in types have
+/// the same oid in all databases, and a binary COPY may come from another one.
+pub(super) fn is_other_type(sent: u32, expected: u32) -> bool {
+    const FIXED_OIDS_END: u32 = 10_000;
+    sent != expected && sent < FIXED_OIDS_END && expected < FIXED_OIDS_END
+}
+
 fn parse_array(mut bytes: &[u8], data_type: &DataType) -> Result<Datum> {
     fn int(bytes: &mut &[u8]) -> Result<i32> {
         if bytes.len() < 4 {
@@ -246,7 +253,7 @@ fn parse_array(mut bytes: &[u8], data_type: &DataType) -> Result<Datum> {
         return Err(SqlError::invalid_binary("invalid array flags"));
     }
     let sent = int(&mut bytes)? as u32;
-    if sent != element_type.oid() {
+    if is_other_type(sent, element_type.oid()) {
         return Err(SqlError::new(
             SqlState::DATATYPE_MISMATCH,
             format!("binary data has array element type {sent} instead of expected {}", element_type.oid()),
@@ -281,6 +288,28 @@ fn parse_array(mut bytes: &[u8], data_type: &DataType) -> Result<Datum> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::types::{Field, UserKind, UserType};
+
+    #[test]
+    fn only_the_oids_of_built_in_types_must_agree() {
+        let user = |oid: u32, kind: UserKind| {
+            let (name, sql_name) = ("t".to_owned(), "t".to_owned());
+            DataType::User(Arc::new(UserType { oid, array_oid: oid + 1, name, sql_name, kind }))
+        };
+        let row_of = |ty: DataType| user(20_002, UserKind::Composite(vec![Field::new("a", ty)]));
+        let read = |words: &[u32], ty: DataType| {
+            let bytes: Vec<u8> = words.iter().flat_map(|word| word.to_be_bytes()).collect();
+            parse_binary(&bytes, &ty).map(drop).map_err(|error| error.state)
+        };
+        for (sent, expected) in [(23, Ok(())), (30_000, Ok(())), (700, Err(SqlState::DATATYPE_MISMATCH))] {
+            assert_eq!(read(&[1, 0, sent, 1, 1, 4, 7], DataType::array(DataType::Int4)), expected);
+            assert_eq!(read(&[1, sent, 4, 7], row_of(DataType::Int4)), expected);
+            assert_eq!(
+                read(&[1, sent, 4, 7], row_of(user(20_000, UserKind::Domain(DataType::Int4)))),
+                Ok(())
+            );
+        }
+    }
 
     #[test]
     fn a_text_of_a_client_is_utf8_without_zeroes() {

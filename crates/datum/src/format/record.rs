@@ -6,6 +6,7 @@ use crate::cast::fit_input;
 use crate::context::EvalContext;
 use crate::datum::Datum;
 use crate::error::{Result, SqlError};
+use crate::format::binary::is_other_type;
 use crate::format::{parse_binary, parse_text, to_text, write_binary};
 use crate::record::RecordValue;
 use crate::state::SqlState;
@@ -154,7 +155,7 @@ pub(super) fn receive_record(mut bytes: &[u8], ty: &DataType) -> Result<Datum> {
     for (i, field) in fields.iter().enumerate() {
         let oid = bytes.try_get_u32().map_err(|_| incomplete())?;
         let expected = field.ty.oid();
-        if oid != expected {
+        if is_other_type(oid, expected) {
             let message = format!(
                 "binary data has type {oid} instead of expected {expected} in record column {}",
                 i + 1
