@@ -326,7 +326,10 @@ fn of_float(format: &str, value: f64, significant: usize) -> Result<Datum> {
     }
     if template.scientific {
         return Ok(if value.is_finite() {
-            scientific(&format!("{value:.*e}", template.post))
+            // PostgreSQL computes so many places, and fills the rest with zeros. `format!` panics beyond 65,535.
+            let places = template.post.min(350);
+            let zeros = "0".repeat(template.post - places);
+            scientific(&format!("{value:.places$e}").replace('e', &format!("{zeros}e")))
         } else {
             no_digits(&template)
         });
