@@ -1,6 +1,6 @@
 //! Triggers: the standard has one for each event, and none for TRUNCATE.
 
-use meridian_catalog::{TableRef, TriggerDesc, TriggerEvent, VirtualTable};
+use meridian_catalog::{ObjectId, Part, Privileges, TableRef, TriggerDesc, TriggerEvent, VirtualTable};
 use meridian_datum::Datum;
 
 use super::{catalog, may_change, viewer};
@@ -73,16 +73,23 @@ pub(super) fn triggers(ctx: Context<'_>, table: &VirtualTable) -> Rows {
     rows.finish()
 }
 
-/// `triggered_update_columns`
+/// `triggered_update_columns`, of the columns that the role may do more with than read.
 pub(super) fn update_columns(ctx: Context<'_>, table: &VirtualTable) -> Rows {
     let mut rows = Maker::new(
         table,
         "trigger_catalog trigger_schema trigger_name event_object_catalog event_object_schema event_object_table \
          event_object_column",
     );
+    let (snapshot, who) = (ctx.scope.snapshot, viewer(ctx));
     for (t, schema, triggers) in with_triggers(ctx) {
+        let id: ObjectId = t.id.into();
+        let may_write = |part: Part| {
+            let held = who.may(snapshot, id, part);
+            [Privileges::INSERT, Privileges::UPDATE, Privileges::REFERENCES].into_iter().any(|p| held.has(p))
+        };
+        let sees_all = who.owns(snapshot, id) || may_write(Part::Whole);
         for trigger in &triggers {
-            for column in &trigger.columns {
+            for column in trigger.columns.iter().filter(|c| sees_all || may_write(Part::Column(**c))) {
                 let (name, column) = (text(&*trigger.name), text(&*t.columns[t.ordinal(*column)].name));
                 rows.push([
                     catalog(ctx),
