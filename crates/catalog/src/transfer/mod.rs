@@ -91,14 +91,11 @@ fn unchanging(table: &TableDesc) -> TableDesc {
     table.storage_parameters.retain(|(name, _)| !name.starts_with(OWN_PARAMETERS));
     let region = table.row_region.as_ref().map(|region| region.column);
     let in_key: BTreeSet<_> = table.primary.columns.iter().map(|c| c.column).chain(region).collect();
-    // A column that is hidden and in no primary key is about to be added, with constraints that nothing meets yet.
-    let coming: Vec<_> =
-        table.columns.iter().filter(|c| c.hidden && !c.is_stamps() && !in_key.contains(&c.id)).collect();
-    let coming: Vec<_> = coming.into_iter().map(|c| (c.id, crate::ident::quote_ident(&c.name))).collect();
-    let is_coming = |id| coming.iter().any(|(column, _)| *column == id);
-    table.checks.retain(|check| check.validated || !coming.iter().any(|(_, name)| check.expr.contains(name)));
-    table.foreign_keys.retain(|key| !key.columns.iter().any(|id| is_coming(*id)));
-    table.columns.retain(|c| !is_coming(c.id));
+    // A column that is hidden and in no primary key is about to be added. Its checks are among the unfinished ones.
+    let coming = table.columns.iter().filter(|c| c.hidden && !c.is_stamps() && !in_key.contains(&c.id));
+    let coming: BTreeSet<_> = coming.map(|c| c.id).collect();
+    table.foreign_keys.retain(|key| !key.columns.iter().any(|id| coming.contains(id)));
+    table.columns.retain(|c| !coming.contains(&c.id));
     table.columns.iter_mut().for_each(|c| c.refuses_null = false);
     table.indexes.retain(|index| index.state == crate::descriptor::IndexState::Public);
     table

@@ -1,7 +1,11 @@
 use std::cell::RefCell;
 
+use meridian_datum::DataType;
+
 use super::*;
-use crate::fixture::{APP, CUSTOMERS, ORDERS, snapshot};
+use crate::Transition;
+use crate::descriptor::CheckDesc;
+use crate::fixture::{APP, CUSTOMERS, ORDERS, column, log, snapshot};
 use crate::ids::{FIRST_USER_OID, TableId};
 use crate::objects::is_derived;
 use crate::role::RoleId;
@@ -90,4 +94,22 @@ fn a_table_gets_another_name_with_its_indexes() {
     let names: Vec<&str> = clients.all_indexes().map(|i| i.name.as_str()).collect();
     assert_eq!((clients.schema, names), (APP, vec!["clients_pkey", "clients_email_key"]));
     assert_eq!(landed.changes.len(), 1);
+}
+
+#[test]
+fn a_column_that_is_being_added_takes_only_its_own_checks_along() {
+    let check = |oid, expr: &str| CheckDesc {
+        oid,
+        name: format!("check_{oid}"),
+        expr: expr.to_owned(),
+        validated: false,
+        enforced: true,
+    };
+    let before = TableDesc { checks: vec![check(90_000, "line <> 'n'")], ..log() };
+    let mut after = before.clone();
+    after.columns.push(column(3, "n", DataType::Int4, true));
+    after.checks.push(check(90_001, "n > 0"));
+    let kept = unchanging(&Transition { before: before.clone(), after }.enforced());
+    assert_eq!(kept.columns, before.columns);
+    assert_eq!(kept.checks, before.checks);
 }
