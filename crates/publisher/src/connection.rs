@@ -22,6 +22,8 @@ type Result<T> = std::result::Result<T, PublisherError>;
 /// Most bytes of one message.
 const MESSAGE_BYTES_MAX: usize = 1 << 30;
 
+const CANNOT_CONNECT_NOW: &str = "57P03";
+
 trait Io: AsyncRead + AsyncWrite + Send + Unpin {}
 
 impl<T: AsyncRead + AsyncWrite + Send + Unpin> Io for T {}
@@ -71,8 +73,10 @@ impl Connection {
             };
             match tokio::time::timeout(target.patience, opened).await {
                 Ok(Ok(connection)) => return Ok(connection),
-                // A server that refuses one would refuse at its other addresses, too.
-                Ok(Err(error @ PublisherError::Server { .. })) => return Err(error),
+                // Another host would refuse too, unless this one is only starting or stopping.
+                Ok(Err(PublisherError::Server { state, message })) if state != CANNOT_CONNECT_NOW => {
+                    return Err(PublisherError::Server { state, message });
+                }
                 Ok(Err(error)) => last = Some(error),
                 Err(_) => last = Some(io::Error::from(io::ErrorKind::TimedOut).into()),
             }

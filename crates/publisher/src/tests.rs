@@ -106,3 +106,21 @@ async fn a_server_without_tls_is_no_fault_of_the_connection_string() {
     let (connection, _server) = tokio::join!(Connection::open(&target, true), server);
     assert!(matches!(connection, Err(PublisherError::Io(_))));
 }
+
+#[tokio::test]
+async fn the_next_host_is_tried_only_if_a_server_is_not_ready() {
+    for (state, goes_on) in [("57P03", true), ("28P01", false)] {
+        let (listener, mut target) = listen("sslmode=disable").await;
+        target.hosts.push(target.hosts[0].clone());
+        let server = async move {
+            let (mut first, _) = listener.accept().await.unwrap();
+            body(&mut first).await;
+            first.write_all(format!("E\0\0\0\x0cC{state}\0\0").as_bytes()).await.unwrap();
+            admit(&listener, b"").await
+        };
+        let server = tokio::spawn(server);
+        let opened = Connection::open(&target, true).await;
+        server.abort();
+        assert_eq!(opened.is_ok(), goes_on, "{state}");
+    }
+}
