@@ -221,13 +221,20 @@ impl Applier {
         let own = table.local(&self.session.snapshot(), self.subscription.database);
         self.act_for(own.filter(|own| self.needs_owner(own, import::count_columns(&columns))))?;
         self.begin().await?;
-        if self.say(&format!("COPY {name} ({columns}) FROM STDIN")).await? != Flow::CopyIn {
-            return Err(SqlError::internal("COPY asks for no data"));
+        if columns.is_empty() {
+            // COPY takes no empty list, and without a list it would expect the columns that only this table has.
+            while publisher.copied(patience).await.map_err(publisher_error)?.is_some() {
+                self.run(format!("INSERT INTO {name} DEFAULT VALUES"), Vec::new()).await?;
+            }
+        } else {
+            if self.say(&format!("COPY {name} ({columns}) FROM STDIN")).await? != Flow::CopyIn {
+                return Err(SqlError::internal("COPY asks for no data"));
+            }
+            while let Some(row) = publisher.copied(patience).await.map_err(publisher_error)? {
+                self.session.copy_data(&row, &mut self.sink).await?;
+            }
+            self.session.copy_done(&mut self.sink).await?;
         }
-        while let Some(row) = publisher.copied(patience).await.map_err(publisher_error)? {
-            self.session.copy_data(&row, &mut self.sink).await?;
-        }
-        self.session.copy_done(&mut self.sink).await?;
         let mut followed = self.followed.clone();
         followed.tables[at].copied = Some(place);
         self.commit(followed).await

@@ -316,7 +316,7 @@ pub(super) fn copy_command(
     published: &[Vec<Option<String>>],
 ) -> Option<(String, String, bool)> {
     let first = published.first()?;
-    let columns = first.first()?.clone()?;
+    let columns = first.first()?.clone().unwrap_or_default();
     // Tables that inherit are published and copied as themselves. A partitioned table stands for its partitions.
     let only = if first.get(2)?.as_deref() == Some("p") { "" } else { "ONLY " };
     // A row is sent that any publication sends.

@@ -24,7 +24,8 @@ pub(super) fn runs_defaults(table: &TableDesc, sent: usize) -> bool {
 
 /// Counts the names in a list of columns.
 pub(super) fn count_columns(list: &str) -> usize {
-    1 + list.split('"').step_by(2).map(|unquoted| unquoted.matches(',').count()).sum::<usize>()
+    let commas: usize = list.split('"').step_by(2).map(|unquoted| unquoted.matches(',').count()).sum();
+    commas + usize::from(!list.is_empty())
 }
 
 /// `true` if a foreign key could refuse a TRUNCATE of these tables. The publisher has emptied the referencing table too,

@@ -187,6 +187,13 @@ fn a_copy_leaves_out_inheriting_tables_but_not_partitions() {
 }
 
 #[test]
+fn a_table_without_columns_to_send_is_copied() {
+    let (columns, command, _) = copy_command(("s", "t"), &[vec![None, None, Some("r".into())]]).unwrap();
+    assert_eq!(command, "COPY (SELECT  FROM ONLY s.t) TO STDOUT");
+    assert_eq!(super::import::count_columns(&columns), 0);
+}
+
+#[test]
 fn publishers_are_asked_only_for_what_their_version_has() {
     let asks = |version, column| table_query(version, ("s", "t"), &["p".to_owned()]).contains(column);
     assert!(!asks(110_022, "attgenerated") && asks(120_000, "attgenerated"));
