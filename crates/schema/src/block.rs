@@ -92,7 +92,7 @@ impl DdlServices {
                     Box::pin(services.run_elements(name, elements, statement, committed, &mut outcome))
                         .await?;
                 }
-                Ddl::Truncate { tables, restart } => {
+                Ddl::Truncate { tables, restart, restart_identity } => {
                     // It may delete rows one by one, and its descriptors lack the indexes of scaffolds.
                     scaffold::wait_for_others(tables.iter().map(|table| table.id), &statement.catalog, None)?;
                     // The scaffold of a foreign key to a partitioned table is on none of its partitions.
@@ -105,8 +105,9 @@ impl DdlServices {
                     scaffold::wait_for_others(above, &statement.catalog, None)?;
                     let ids = tables.iter().map(|table| table.id).collect();
                     let drained = self.drain(ids, &*statement.txn, LockWait::Wait).await?;
-                    let changes =
-                        self.truncate(statement, tables, restart, &mut outcome.split_points).await?;
+                    let changes = self
+                        .truncate(statement, tables, restart, *restart_identity, &mut outcome.split_points)
+                        .await?;
                     drained.locked();
                     if !changes.is_empty() {
                         self.apply(statement, committed, changes, &mut outcome).await?;

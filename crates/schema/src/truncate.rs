@@ -38,12 +38,13 @@ impl DdlServices {
         statement: &Statement,
         tables: &[TableRef],
         restart: &[Arc<SequenceDesc>],
+        restart_identity: bool,
         split_points: &mut Vec<Key>,
     ) -> Result<Vec<CatalogChange>> {
         for triggers in &triggers_of(statement, tables) {
             triggers.before_statement(statement, TriggerEvent::Truncate, &[]).await?;
         }
-        rows::publish_truncate(statement, tables, !restart.is_empty()).await?;
+        rows::publish_truncate(statement, tables, restart_identity).await?;
         let mut changes = self.empty(statement, tables, split_points).await?;
         changes.extend(self.restart(&self.to_restart(statement, restart).await?).await?);
         Ok(changes)

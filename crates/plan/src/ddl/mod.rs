@@ -216,6 +216,8 @@ pub enum Ddl {
         tables: Vec<TableRef>,
         /// The sequences that begin anew (`RESTART IDENTITY`).
         restart: Vec<Arc<SequenceDesc>>,
+        /// The statement has that clause. A subscriber may have sequences where these tables have none.
+        restart_identity: bool,
     },
     /// `CREATE INDEX`
     CreateIndex {

@@ -201,7 +201,7 @@ impl DdlBinder<'_> {
                 table.partition.as_ref().map_or(Ok(()), |(parent, _)| self.may_add_partition(*parent))?;
                 table.interleave.as_ref().map_or(Ok(()), |i| self.owner_of(i.parent.into()))
             }
-            Ddl::Truncate { tables, restart } => {
+            Ddl::Truncate { tables, restart, .. } => {
                 tables.iter().try_for_each(|t| {
                     let may = who.may(self.ctx.snapshot, t.id.into(), Part::Whole);
                     // The privilege on a partitioned table covers its partitions, and that on a parent its children.

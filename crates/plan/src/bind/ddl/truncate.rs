@@ -50,8 +50,8 @@ impl DdlBinder<'_> {
         let columns = tables.iter().flat_map(|t| t.columns.iter().map(|c| (t.id, c.id)));
         let sequences =
             columns.filter(|_| t.restart_identity).flat_map(|(t, c)| self.ctx.snapshot.sequences_of(t, c));
-        let restart = sequences.cloned().collect();
-        Ok(if tables.is_empty() { Ddl::Nothing } else { Ddl::Truncate { tables, restart } })
+        let (restart, restart_identity) = (sequences.cloned().collect(), t.restart_identity);
+        Ok(if tables.is_empty() { Ddl::Nothing } else { Ddl::Truncate { tables, restart, restart_identity } })
     }
 
     /// Adds the tables whose foreign keys refer to these, transitively. Fails without CASCADE if any is missing.
