@@ -10,6 +10,9 @@ use crate::modify::{InsertSource, ModifyAction};
 use crate::optimize::cost::{BUILD, COMPARE, EMIT, FETCH, GROUP, LOOKUP, PROBE, SEEK, SORT};
 use crate::physical::{Intersection, Operator, Plan, Spans};
 
+/// The highest cost that is shown. Products of estimates can overflow, and JSON has neither infinity nor NaN.
+const COST_MAX: f64 = 1e100;
+
 /// What the planner expects of an operator, with those below it.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Expected {
@@ -38,7 +41,7 @@ impl Expected {
     }
 
     pub(super) fn fields(&self) -> Fields {
-        let cost = |cost: f64| Value::Bare(format!("{:.2}", cost / 100.0));
+        let cost = |cost: f64| Value::Bare(format!("{:.2}", shown(cost)));
         let fields = [
             ("Startup Cost", cost(self.startup)),
             ("Total Cost", cost(self.total)),
@@ -51,9 +54,14 @@ impl Expected {
 
 impl fmt::Display for Expected {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (startup, total, rows) = (self.startup / 100.0, self.total / 100.0, self.rows.round() as u64);
+        let (startup, total, rows) = (shown(self.startup), shown(self.total), self.rows.round() as u64);
         write!(f, "  (cost={startup:.2}..{total:.2} rows={rows} width={})", self.width)
     }
+}
+
+/// A cost in PostgreSQL's units. `min` also replaces NaN.
+fn shown(cost: f64) -> f64 {
+    (cost / 100.0).min(COST_MAX)
 }
 
 fn width(ty: &DataType) -> u64 {
