@@ -34,7 +34,7 @@ impl Explainer<'_> {
             Datum::Bool(b) => b.to_string(),
             Datum::Int(i) => i.to_string(),
             _ => {
-                let text = to_text(&self.eval, d, ty);
+                let text = to_text(&self.eval, d, ty).replace('\'', "''");
                 match ty {
                     DataType::Numeric(_) => text,
                     DataType::Unknown => format!("'{text}'"),
@@ -109,9 +109,10 @@ pub(super) fn show(x: &Explainer<'_>, e: &Expr, names: &[String]) -> String {
         Expr::Extremum { greatest, args, .. } => {
             format!("{}({})", if *greatest { "GREATEST" } else { "LEAST" }, list(x, args, names))
         }
-        Expr::InSet { input, set, negated, .. } => {
+        Expr::InSet { input, set, has_null, negated } => {
             let ty = input.ty();
-            let shown: Vec<String> = set.iter().take(8).map(|d| x.constant(d, &ty)).collect();
+            let mut shown: Vec<String> = set.iter().take(8).map(|d| x.constant(d, &ty)).collect();
+            shown.extend(has_null.then(|| x.constant(&Datum::Null, &ty)));
             let more = if set.len() > 8 { ", ..." } else { "" };
             format!("({} {}IN ({}{more}))", sub(input), not(*negated), shown.join(", "))
         }
@@ -121,7 +122,8 @@ pub(super) fn show(x: &Explainer<'_>, e: &Expr, names: &[String]) -> String {
         }
         Expr::Array { elements, .. } => format!("ARRAY[{}]", list(x, elements, names)),
         Expr::Subscript { array, subscripts, .. } => {
-            format!("{}[{}]", sub(array), list(x, subscripts, names))
+            let places: Vec<String> = subscripts.iter().map(sub).collect();
+            format!("{}[{}]", sub(array), places.join("]["))
         }
         Expr::Row(items) => format!("ROW({})", list(x, items, names)),
         Expr::Subquery(s) => {
