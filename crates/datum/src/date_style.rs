@@ -39,7 +39,7 @@ pub enum DateOrder {
 
 impl DateStyle {
     /// Reads a list such as `SQL, DMY`; what it does not say stays as in `current`. `None` for an unknown word, and for
-    /// two words that contradict each other.
+    /// two words that contradict each other. For a list with the word `DEFAULT`, pass the session's default as `current`.
     pub fn parse(text: &str, current: DateStyle) -> Option<DateStyle> {
         let (mut format, mut order) = (None, None);
         for word in text.split(',') {
@@ -54,10 +54,7 @@ impl DateStyle {
                 w if w.starts_with("noneuro") => (None, Some(DateOrder::Mdy)),
                 "dmy" => (None, Some(DateOrder::Dmy)),
                 w if w.starts_with("euro") => (None, Some(DateOrder::Dmy)),
-                "default" => {
-                    let default = DateStyle::default();
-                    (format.is_none().then_some(default.format), order.is_none().then_some(default.order))
-                }
+                "default" => (None, None),
                 _ => return None,
             };
             if new_format.is_some_and(|n| format.is_some_and(|f| f != n))
@@ -110,7 +107,8 @@ mod tests {
             ("German", "ISO", Some("German, DMY")),
             ("german, ymd", "ISO", Some("German, YMD")),
             ("US", "ISO, DMY", Some("ISO, MDY")),
-            ("default", "SQL, DMY", Some("ISO, MDY")),
+            ("default", "SQL, DMY", Some("SQL, DMY")),
+            ("default, ymd", "SQL, DMY", Some("SQL, YMD")),
             ("iso, sql", "ISO", None),
             ("mdy, dmy", "ISO", None),
             ("julian", "ISO", None),

@@ -342,6 +342,15 @@ impl Settings {
         self.show(name).expect("a setting of the table").1
     }
 
+    /// The value that fills in what `given` leaves out: the one in force, or the default if a date style names it.
+    fn basis(&self, setting: &Setting, given: &str) -> Arc<str> {
+        let is_default = |word: &str| word.trim().eq_ignore_ascii_case("default");
+        if matches!(setting.kind, value::Kind::DateStyle) && given.split(',').any(is_default) {
+            return self.defaults.get(setting.name).cloned().unwrap_or_else(|| setting.default.into());
+        }
+        self.value(setting.name)
+    }
+
     /// `SET [LOCAL] name = value`; `None` is `TO DEFAULT`, which is RESET. A name that comes from a client passes
     /// [`Setter::check`] first.
     pub fn set(&mut self, name: &str, value: Option<&str>, is_local: bool) -> Result<(), SqlError> {
@@ -355,7 +364,7 @@ impl Settings {
             Some(s) if !s.can_be_set() => return Err(refuse(s)),
             Some(s) => {
                 let normal = match value {
-                    Some(v) => Some(normalise(s, v, &self.value(s.name))?),
+                    Some(v) => Some(normalise(s, v, &self.basis(s, v))?),
                     None => None,
                 };
                 (s.name.to_owned(), normal)

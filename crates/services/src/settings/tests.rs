@@ -41,6 +41,20 @@ fn values_are_normalised_as_postgresql_shows_them() {
 }
 
 #[test]
+fn the_word_default_in_a_date_style_means_that_of_the_login() {
+    let mut s = logged_in("root", &[("DateStyle".into(), "sql, dmy".into())]);
+    for (value, shown) in [
+        ("iso, ymd", "ISO, YMD"),
+        ("default", "SQL, DMY"),
+        ("default, german", "German, DMY"),
+        ("ymd, DEFAULT", "SQL, YMD"),
+    ] {
+        s.set("DateStyle", Some(value), false).unwrap();
+        assert_eq!(&*s.show("DateStyle").unwrap().1, shown, "{value}");
+    }
+}
+
+#[test]
 fn wrong_names_and_values_are_refused() {
     let mut s = settings();
     for (name, value, code) in [
