@@ -32,6 +32,8 @@ fn values_are_normalised_as_postgresql_shows_them() {
         ("work_mem", "1.5MB", "1536kB"),
         ("work_mem", "0x400", "1MB"),
         ("random_page_cost", "1e6", "1e+06"),
+        ("random_page_cost", "010", "10"),
+        ("statement_timeout", "010", "8ms"),
         ("constraint_exclusion", "true", "on"),
         ("standard_conforming_strings", "yes", "on"),
     ] {

@@ -178,8 +178,8 @@ enum NotANumber {
     TooLarge,
 }
 
-/// A number with an optional unit, in the base unit, not rounded.
-fn parse_number(value: &str, unit: Unit) -> Result<f64, NotANumber> {
+/// A number with an optional unit, in the base unit, not rounded. Only an integer setting reads `010` as octal.
+fn parse_number(value: &str, unit: Unit, is_integer: bool) -> Result<f64, NotANumber> {
     let v = value.trim_start();
     let (sign, digits) = match v.strip_prefix(['-', '+']) {
         Some(rest) => (if v.starts_with('-') { -1.0 } else { 1.0 }, rest),
@@ -194,7 +194,7 @@ fn parse_number(value: &str, unit: Unit) -> Result<f64, NotANumber> {
         let end = decimal_length(digits);
         let text = &digits[..end];
         let octal = text.len() > 1 && text.starts_with('0') && text.bytes().all(|b| matches!(b, b'0'..=b'7'));
-        let number = if octal {
+        let number = if octal && is_integer {
             i64::from_str_radix(text, 8).map_err(|_| NotANumber::TooLarge)? as f64
         } else {
             text.parse::<f64>().map_err(|_| NotANumber::Syntax)?
@@ -239,12 +239,12 @@ fn decimal_length(text: &str) -> usize {
 
 /// An integer with an optional unit, in the base unit. For values that were checked.
 pub fn parse_int(value: &str, unit: Unit) -> Option<i64> {
-    parse_number(value, unit).ok().map(|n| n.round_ties_even() as i64)
+    parse_number(value, unit, true).ok().map(|n| n.round_ties_even() as i64)
 }
 
 /// A number with an optional unit, in the base unit. For values that were checked.
 pub(super) fn parse_real(value: &str, unit: Unit) -> Option<f64> {
-    parse_number(value, unit).ok()
+    parse_number(value, unit, false).ok()
 }
 
 fn print_int(value: i64, unit: Unit) -> String {
@@ -310,7 +310,7 @@ impl Kind {
                 None => Err(invalid(name, value).with_detail("List syntax is invalid.")),
             },
             Kind::Real { min, max } => {
-                let v = number(name, value, Unit::None)?;
+                let v = number(name, value, Unit::None, false)?;
                 if !(min..=max).contains(&v) {
                     let [v, min, max] = [v, min, max].map(print_real);
                     return Err(out_of_range(name, &v, "", &min, &max));
@@ -318,7 +318,7 @@ impl Kind {
                 Ok(print_real(v))
             }
             Kind::Delay { min } => {
-                let v = number(name, value, Unit::Milliseconds)?;
+                let v = number(name, value, Unit::Milliseconds, false)?;
                 if !(min..=LONGEST_DELAY).contains(&v) {
                     let [v, min, max] = [v, min, LONGEST_DELAY].map(print_real);
                     return Err(out_of_range(name, &v, Unit::Milliseconds.name(), &min, &max));
@@ -330,7 +330,7 @@ impl Kind {
                 })
             }
             Kind::Int { min, max, unit } => {
-                let v = number(name, value, unit)?.round_ties_even();
+                let v = number(name, value, unit, true)?.round_ties_even();
                 if v.abs() > f64::from(i32::MAX) {
                     return Err(invalid(name, value).with_hint("Value exceeds integer range."));
                 }
@@ -410,8 +410,8 @@ impl Kind {
     }
 }
 
-fn number(name: &str, value: &str, unit: Unit) -> Result<f64, SqlError> {
-    parse_number(value, unit).map_err(|why| match why {
+fn number(name: &str, value: &str, unit: Unit, is_integer: bool) -> Result<f64, SqlError> {
+    parse_number(value, unit, is_integer).map_err(|why| match why {
         NotANumber::Syntax => invalid(name, value),
         NotANumber::Unit(hint) => invalid(name, value).with_hint(hint),
         NotANumber::TooLarge => invalid(name, value).with_hint("Value exceeds integer range."),
