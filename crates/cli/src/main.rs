@@ -3,6 +3,7 @@
 mod args;
 mod audit_file;
 mod config;
+mod damage;
 #[cfg(test)]
 mod deployed;
 mod layout;
@@ -104,7 +105,7 @@ fn main() -> ExitCode {
     let result = match command {
         Command::Check(args) => return proof::check(&args),
         Command::Workload(args) => return main.block_on(workload::workload(args.step)),
-        Command::Upgrade(UpgradeCommand::Damage(args)) => return main.block_on(args.run()),
+        Command::Upgrade(UpgradeCommand::Damage(args)) => return main.block_on(damage::find(args.url)),
         Command::Import(args) => {
             let (ends, step) = args.step();
             let done = main.block_on(meridian_import::run(ends, step));
