@@ -6,30 +6,25 @@ use sqlparser::tokenizer::{Token, TokenWithSpan};
 use super::markers::{EMPTY_LIST, KEY_LOCK};
 use super::{has_at, is_at, is_label, is_table_name, words};
 use crate::parse::TableName;
-use crate::parse::cursor::is_word;
+use crate::parse::cursor::{Cursor, is_word};
 
 /// `SELECT ... INTO [TEMP] [TABLE] t FROM ...` becomes `CREATE [TEMP] TABLE t AS SELECT ... FROM ...`. Returns true if so.
 pub(in crate::parse) fn select_into(tokens: &mut Vec<TokenWithSpan>) -> bool {
     if !is_at(tokens, 0, "SELECT") && !is_at(tokens, 0, "WITH") {
         return false;
     }
-    let mut depth = 0usize;
-    let into = tokens.iter().position(|t| {
-        match t.token {
-            Token::LParen => depth += 1,
-            Token::RParen => depth = depth.saturating_sub(1),
-            _ => {}
-        }
-        depth == 0 && is_word(&t.token, "INTO")
-    });
-    // INTO may also belong to a write after WITH, or be a column name.
-    let is_other = |at: usize| {
-        ["INSERT", "MERGE", "AS"].iter().any(|word| is_at(tokens, at, word))
-            || has_at(tokens, at, &Token::Period)
+    let c = Cursor::new(&tokens[..], "");
+    let first = |word: &str| c.find_unnested(|c| c.is_word(word) && !is_label(c.tokens, c.at));
+    let into = first("INTO");
+    // An INTO without a SELECT before it belongs to a write after WITH.
+    if !is_at(tokens, into, "INTO") || first("SELECT") > into {
+        return false;
+    }
+    // None of these words is reserved, so the last one may be the table's name.
+    let is_kind = |at: &usize| {
+        ["LOCAL", "TEMP", "TEMPORARY", "UNLOGGED"].iter().any(|w| is_at(tokens, *at, w))
+            && (is_table_name(tokens, at + 1) || is_at(tokens, at + 1, "TABLE"))
     };
-    let Some(into) = into.filter(|at| !is_other(at - 1)) else { return false };
-    let is_kind =
-        |at: &usize| ["LOCAL", "TEMP", "TEMPORARY", "UNLOGGED"].iter().any(|w| is_at(tokens, *at, w));
     let kinds = (into + 1..).take_while(is_kind).count();
     let name = into + 1 + kinds + usize::from(is_at(tokens, into + 1 + kinds, "TABLE"));
     let mut end = name + 1;
