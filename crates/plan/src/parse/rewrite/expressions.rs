@@ -65,7 +65,9 @@ pub(super) fn start_before_length(tokens: &mut [TokenWithSpan], at: usize) {
             Token::LParen => depth += 1,
             Token::RParen => depth = depth.saturating_sub(1),
             word if depth == 1 && is_word(word, "FOR") => length = Some(end),
-            word if depth == 1 && is_word(word, "FROM") => start = Some(end),
+            word if depth == 1 && is_word(word, "FROM") && !words(tokens, end - 1, &["DISTINCT"]) => {
+                start = Some(end);
+            }
             _ => {}
         }
         if depth == 0 {
