@@ -86,7 +86,8 @@ impl Parts<'_> {
                 at += 1;
             }
         }
-        let begins_query = ["SELECT", "VALUES", "WITH", "TABLE"].iter().any(|w| self.is(at + 1, w));
+        let begins_query = ["SELECT", "WITH", "TABLE"].iter().any(|w| self.is(at + 1, w))
+            || self.is(at + 1, "VALUES") && self.token(at + 2) == Some(&Token::LParen);
         if self.token(at) == Some(&Token::LParen) && !begins_query {
             self.list(at)?;
         }
