@@ -67,7 +67,7 @@ impl Parser<'_> {
             return self.case().map(Some);
         }
         for (word, goes_on) in [("EXIT", false), ("CONTINUE", true)] {
-            if !matches!(self.c.peek_nth(1), Some(Token::Assignment | Token::Eq)) && self.c.word(word) {
+            if !self.is_assignment() && self.c.word(word) {
                 let is_label = !self.peek_word("WHEN") && matches!(self.c.peek(), Some(Token::Word(_)));
                 let label = if is_label { Some(self.ident()?) } else { None };
                 let when = if self.c.word("WHEN") {

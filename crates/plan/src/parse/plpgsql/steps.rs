@@ -145,7 +145,7 @@ impl Parser<'_> {
     }
 
     /// Whether a name follows, with fields and subscripts, and then `:=` or `=`.
-    fn is_assignment(&self) -> bool {
+    pub(super) fn is_assignment(&self) -> bool {
         let tokens = &self.c.tokens[self.c.at..];
         let mut at = 0;
         match tokens.first().map(|t| &t.token) {
