@@ -10,8 +10,8 @@ use crate::parse::slice;
 use crate::routine::syntax::{Action, Kept, Over, Source, Sql, Step};
 
 /// Words that begin statements which can give rows.
-const QUERY_WORDS: [&str; 10] =
-    ["SELECT", "VALUES", "TABLE", "WITH", "EXPLAIN", "INSERT", "UPDATE", "DELETE", "MERGE", "SHOW"];
+const QUERY_WORDS: [&str; 11] =
+    ["SELECT", "VALUES", "TABLE", "WITH", "EXPLAIN", "INSERT", "UPDATE", "DELETE", "MERGE", "SHOW", "FETCH"];
 
 impl Parser<'_> {
     /// Reads a control structure, if one follows.
