@@ -98,6 +98,7 @@ pub(super) fn name_definitions(tokens: &mut Vec<TokenWithSpan>, at: usize) {
     };
     let is_list = token(at + 1) == Some(&Token::LParen)
         && is_name(token(at + 2))
+        && !super::words(tokens, at + 2, &["MERGE", "INTO"])
         && matches!(token(at + 3), Some(Token::Word(_)));
     if at == 0 || !is_list || token(at - 1) != Some(&Token::RParen) {
         return;
