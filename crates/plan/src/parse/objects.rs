@@ -101,7 +101,11 @@ fn database(c: &mut Cursor<'_>) -> Result<Command> {
         let option = if names_limit(c) { CONNECTION_LIMIT.to_owned() } else { c.ident()? };
         let _ = c.token(&Token::Eq);
         if option == "owner" && !c.is_word("DEFAULT") {
-            owner = Some(super::roles::role_name(c)?);
+            let at = c.position();
+            owner = Some(match c.peek() {
+                Some(Token::SingleQuotedString(_)) => super::RoleName::Named(super::ddl::names::name(c)?, at),
+                _ => super::roles::role_name(c)?,
+            });
             seen.push(option);
             continue;
         }
