@@ -156,8 +156,9 @@ async fn prepare(services: &DdlServices, running: &Running, transition: &Transit
         let mut changes = foreign_key::parents(&catalog, transition.new_keys(), current.id)?;
         changes.push(CatalogChange::ReplaceTable(Box::new(transition.enforced_after(current))));
         changes.push(running.in_phase(JobPhase::Waiting));
-        match services.change(changes).await {
-            Ok(_) => return Ok(Directive::Go),
+        match running.conclude(services, changes, true).await {
+            Ok(true) => return Ok(Directive::Go),
+            Ok(false) => return Ok(Directive::Cancel),
             Err(e) if running.may_retry(&e).await? => {}
             Err(e) => return Err(e),
         }

@@ -313,8 +313,9 @@ impl Running {
         Ok(CatalogChange::SetJob(Box::new(self.ended(error)?)))
     }
 
-    /// Commits the job's last step. One that `completes` the change may wait for transactions, so a cancel ends it.
-    /// Returns `false` then, and the change must be undone.
+    /// Commits the job's last step, or one that makes writers enforce its change. Unless it undoes the change, it
+    /// `completes` a part and may wait for transactions, so a cancel ends it. Returns `false` then, and the change must
+    /// be undone.
     pub(crate) async fn conclude(
         &self,
         services: &DdlServices,
