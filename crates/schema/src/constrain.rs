@@ -31,12 +31,12 @@ use crate::rows::RowPages;
 use crate::violations::{has_nulls, is_violated};
 use crate::{DdlServices, backfill, catalog_error, index, null_columns, replace, rewrite};
 use meridian_catalog::{
-    CatalogChange, IndexId, IndexState, Job, JobPhase, JobWork, Source, TableRef, Transition,
+    CatalogChange, Claims, IndexId, IndexState, Job, JobPhase, JobWork, Source, TableRef, Transition,
 };
 use meridian_datum::{Batch, Result, SqlError, SqlState};
 use meridian_exec::table::{Decoded, IndexReader};
 use meridian_exec::{Statement, sql_error};
-use meridian_kv_api::{Locking, ScanRequest};
+use meridian_kv_api::{Locking, ReadWriteOptions, ScanRequest};
 use meridian_plan::{Expr, PlanContext, PlannedStatement, plan_check};
 use meridian_tuning::tunable;
 use meridian_types::{Gate, Span};
@@ -58,11 +58,32 @@ pub(crate) async fn online(
     check_first_page(&services.reading(planned).await?, old, &alteration).await?;
     let transition = Transition { before: old.as_ref().clone(), after: alteration.table };
     crate::refuse_fault(old, transition.fault())?;
-    let first = if transition.finders().is_empty() { transition.enforced() } else { transition.prepared() };
+    let first = if transition.finders().is_empty() {
+        transition.enforced()
+    } else {
+        Box::pin(await_partitions(services, &transition)).await?;
+        transition.prepared()
+    };
     let job = services.new_job(JobWork::Alter, JobPhase::Waiting, old).await?;
     services
         .run_new_job(Job { transition: Some(Box::new(transition)), ..job }, first, alteration.related)
         .await
+}
+
+/// Waits within `lock_timeout` for the transactions that may take rows from partitions of the new keys' parents. The
+/// first step lacks the keys and so their claims, and the job's later steps have no time limit.
+async fn await_partitions(services: &DdlServices, transition: &Transition) -> Result<()> {
+    let parents: Vec<_> = transition.new_keys().filter(|key| key.enforced).map(|key| key.parent).collect();
+    let claims = Claims::referring(&parents, &services.catalog.latest());
+    if claims.is_empty() {
+        return Ok(());
+    }
+    let txn = services.kv.begin(ReadWriteOptions::default());
+    txn.set_lock_timeout(services.lock_timeout);
+    txn.take_precedence();
+    let locked = services.lock_claims(&*txn, &claims).await;
+    txn.rollback().await;
+    locked
 }
 
 async fn check_first_page(statement: &Statement, old: &TableRef, alteration: &Alteration) -> Result<()> {

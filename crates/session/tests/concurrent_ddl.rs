@@ -224,6 +224,11 @@ async fn a_new_foreign_key_waits_for_a_prepared_delete_from_a_partition() {
     run(&mut a, "INSERT INTO whole SELECT generate_series(1, 300); INSERT INTO child TABLE whole").await;
     run(&mut a, "BEGIN; DELETE FROM part WHERE a = 1; PREPARE TRANSACTION 'p'").await;
     run(&mut b, "SET lock_timeout = '100ms'").await;
-    let out = run_block(&mut b, "ALTER TABLE child ADD FOREIGN KEY (a) REFERENCES whole").await;
+    let key = "ALTER TABLE child ADD FOREIGN KEY (a) REFERENCES whole";
+    let out = run_block(&mut b, key).await;
     assert!(out.contains("ERROR 55P03"), "{out}");
+    run(&mut a, "COMMIT PREPARED 'p'").await;
+    run(&mut b, "RESET lock_timeout").await;
+    let out = run_block(&mut b, key).await;
+    assert!(out.contains("ERROR 23503"), "{out}");
 }

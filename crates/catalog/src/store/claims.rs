@@ -106,6 +106,13 @@ impl Claims {
         Claims(above.map(|whole| Claim::Empties(whole.id.0)).collect())
     }
 
+    /// The claims of new foreign keys to these tables that wait for those of [`Claims::in_partitions`].
+    pub fn referring(parents: &[TableId], catalog: &CatalogSnapshot) -> Self {
+        let tables = parents.iter().filter(|id| !id.is_temporary()).filter_map(|id| catalog.table(*id));
+        let partitioned = tables.filter(|table| table.partitioning.is_some());
+        Claims(partitioned.map(|whole| Claim::Refers(whole.id.0)).collect())
+    }
+
     /// The claims that any change of these tables has.
     pub fn changing(tables: &[TableId]) -> Self {
         Claims(tables.iter().filter(|id| !id.is_temporary()).map(|id| Claim::Changes(id.0)).collect())
