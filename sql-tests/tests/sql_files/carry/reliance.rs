@@ -15,6 +15,9 @@ const WRITE: &str = "UPDATE t SET a = 50 WHERE id = 5";
 const SPARE_COLUMNS: &str =
     "SELECT count(*) FROM pg_attribute WHERE attrelid = 't'::regclass AND attname = 'spare'";
 const BUMP: &str = "UPDATE t SET a = a + 10 WHERE id = 1";
+/// Begins a block that must commit ahead of a waiting PREPARE. A block that can be retried allows its commit only
+/// milliseconds, and releases its claims if it is late. PREPARE then goes first, and the retry waits for COMMIT PREPARED.
+const BEGIN_ONCE: &str = "BEGIN; SET LOCAL transparent_retries = off";
 
 fn function(body: &str) -> String {
     format!("CREATE FUNCTION f() RETURNS void LANGUAGE plpgsql AS $$ BEGIN {body}; END $$")
@@ -176,7 +179,7 @@ async fn prepare_beside(cases: &mut Cases, change: &str, both: &str, changed: &s
     // PREPARE waits for a block. If the block then waits for the write, that is a deadlock, which the transaction loses.
     for (ending, wanted, row) in [("COMMIT", "40001", changed), ("ROLLBACK", "", "(5,50,5)")] {
         cases.begin("", WRITE).await;
-        run(&cases.tool, &format!("BEGIN; {change}; CREATE INDEX ON t (a)")).await;
+        run(&cases.tool, &format!("{BEGIN_ONCE}; {change}; CREATE INDEX ON t (a)")).await;
         let end = async {
             cases.until("SELECT count(*) FROM pg_stat_activity WHERE wait_event_type = 'Lock'").await;
             run(&cases.tool, ending).await;
@@ -213,7 +216,7 @@ async fn cursors_and_prepared_transactions_outlive_changes() {
     // PREPARE waits for the open block, and is then carried over it or over its undo.
     for ending in ["COMMIT", "ROLLBACK"] {
         cases.begin(INDEX, WRITE).await;
-        run(&cases.tool, &format!("BEGIN; {DROP_INDEX}; CREATE INDEX ON t (a)")).await;
+        run(&cases.tool, &format!("{BEGIN_ONCE}; {DROP_INDEX}; CREATE INDEX ON t (a)")).await;
         let end = async {
             cases.until("SELECT count(*) FROM pg_stat_activity WHERE wait_event_type = 'Lock'").await;
             run(&cases.tool, ending).await;
@@ -228,20 +231,22 @@ async fn cursors_and_prepared_transactions_outlive_changes() {
     prepare_beside(&mut cases, "ALTER TABLE t ALTER a TYPE numeric USING a * 3", "(5,150,5)", "(5,15,5)")
         .await;
 
-    // A lone drop from a partitioned table is a block too.
+    // A lone drop from a partitioned table is a block too. It must not be retried, as with `BEGIN_ONCE`.
     let partitioned = "CREATE TABLE p (id int PRIMARY KEY, spare int) PARTITION BY RANGE (id);
         CREATE TABLE low PARTITION OF p FOR VALUES FROM (0) TO (4); CREATE TABLE high PARTITION OF p DEFAULT";
     cases.begin(partitioned, "INSERT INTO p VALUES (3, 3)").await;
+    run(&cases.tool, "SET transparent_retries = off").await;
     let prepare = async {
         cases.until(WAITING_CHANGES).await;
         ask(&cases.app, "PREPARE TRANSACTION 'p'").await
     };
     assert_eq!(tokio::join!(prepare, run(&cases.tool, "ALTER TABLE p DROP spare")).0, "40001");
+    run(&cases.tool, "RESET transparent_retries").await;
     cases.commit("SELECT count(*) FROM p", "0").await;
 
     // PREPARE must not hold the claim of the table to which the block comes next.
     cases.begin("CREATE TABLE u (id int)", &format!("{WRITE}; INSERT INTO u VALUES (1)")).await;
-    run(&cases.tool, "BEGIN; ALTER TABLE u ADD CHECK (id > 0) NOT VALID").await;
+    run(&cases.tool, &format!("{BEGIN_ONCE}; ALTER TABLE u ADD CHECK (id > 0) NOT VALID")).await;
     let end = async {
         cases.until("SELECT count(*) FROM pg_stat_activity WHERE wait_event_type = 'Lock'").await;
         run(&cases.tool, "ALTER TABLE t ADD CHECK (id > 0) NOT VALID; COMMIT").await;
