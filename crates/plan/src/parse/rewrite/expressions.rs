@@ -1,10 +1,12 @@
 //! Rewrites within expressions and types. `at` is the index of the key word that starts the rewrite.
 
+use meridian_datum::Result;
 use sqlparser::keywords::Keyword;
 use sqlparser::tokenizer::{Token, TokenWithSpan};
 
 use super::{has_at, words};
 use crate::parse::cursor::is_word;
+use crate::parse::error;
 
 /// `integer ARRAY` and `integer ARRAY[4]` become `integer[]`.
 pub(super) fn bracket_array(tokens: &mut Vec<TokenWithSpan>, at: usize) {
@@ -190,12 +192,32 @@ pub(super) fn frame_bound(tokens: &mut Vec<TokenWithSpan>, at: usize) {
 }
 
 /// `f(VARIADIC a => b)`: the word goes before the value, where it stands in an argument without a name.
-pub(super) fn name_before_variadic(tokens: &mut [TokenWithSpan]) {
-    for at in 2..tokens.len() {
-        if matches!(tokens[at].token, Token::RArrow | Token::Assignment)
-            && is_word(&tokens[at - 2].token, "VARIADIC")
-        {
-            tokens[at - 2..=at].rotate_left(1);
+///
+/// # Errors
+/// 42601 if another argument follows.
+pub(super) fn name_before_variadic(tokens: &mut [TokenWithSpan], source: &str) -> Result<()> {
+    let mut depth = 0;
+    // The depths of such arguments that have not ended yet.
+    let mut open: Vec<i32> = Vec::new();
+    for at in 0..tokens.len() {
+        let is_within = open.last() == Some(&depth);
+        match tokens[at].token {
+            Token::LParen | Token::LBracket => depth += 1,
+            Token::RParen | Token::RBracket => {
+                open.truncate(open.len() - usize::from(is_within));
+                depth -= 1;
+            }
+            Token::Comma if is_within => return Err(error::near(&tokens[at], source)),
+            // The commas of an aggregate's ORDER BY separate keys.
+            Token::Word(_) if is_within && is_word(&tokens[at].token, "ORDER") => {
+                open.pop();
+            }
+            Token::RArrow | Token::Assignment if at >= 2 && is_word(&tokens[at - 2].token, "VARIADIC") => {
+                tokens[at - 2..=at].rotate_left(1);
+                open.push(depth);
+            }
+            _ => {}
         }
     }
+    Ok(())
 }

@@ -104,7 +104,7 @@ pub(super) fn for_sqlparser(
     source: &str,
     clauses: &mut ExtraClauses,
 ) -> Result<()> {
-    expressions::name_before_variadic(tokens);
+    expressions::name_before_variadic(tokens, source)?;
     names::demote(tokens);
     select::expand_table(tokens);
     from::drop_stars(tokens);
