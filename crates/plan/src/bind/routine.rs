@@ -556,7 +556,16 @@ impl Resolver<'_> {
         let declared = given;
         let beneath = |ty: &DataType| if ty.is_domain() { ty.of_values() } else { ty.clone() };
         let given: &[_] = &declared.iter().map(|(name, ty)| (name.clone(), beneath(ty))).collect::<Vec<_>>();
+        let is_written = !self.reads_stored_text() && self.own_body().is_none();
+        // With names, only a call that says VARIADIC means a variadic routine. Stored definitions may lack the word.
+        let needs_fixed = is_written
+            && !is_variadic
+            && Callee::marked(name).is_none()
+            && given.iter().any(|(name, _)| name.is_some());
         for routine in named {
+            if needs_fixed && routine.inputs().any(|p| p.mode == Mode::Variadic) {
+                continue;
+            }
             match fit(self.ctx.snapshot, routine, (given, declared), is_variadic) {
                 Ok(found) => fits.extend(found),
                 Err(e) => undetermined = Some(e),
@@ -565,7 +574,7 @@ impl Resolver<'_> {
         if let Some(e) = undetermined.filter(|_| fits.is_empty()) {
             return Err(e);
         }
-        if !self.reads_stored_text() && self.own_body().is_none() {
+        if is_written {
             drop_hidden(&mut fits);
         }
         let best = fits.iter().map(|f| f.score).max();
