@@ -166,6 +166,20 @@ async fn a_stored_call_of_to_ascii_waits_for_version_6() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn variadic_arguments_are_stored_as_an_array_from_version_6() {
+    use meridian_types::Gate;
+    for (gate, call) in [(Gate::Sql5, "f(1, 2)"), (Gate::Sql6, "f(VARIADIC ARRAY[1, 2])")] {
+        let world = World::at(gate).await;
+        let mut session = world.session().await;
+        run_block(&mut session, "CREATE FUNCTION f(VARIADIC int[]) RETURNS int LANGUAGE sql AS 'SELECT 1'")
+            .await;
+        run_block(&mut session, "CREATE VIEW v AS SELECT f(1, 2)").await;
+        let out = run_block(&mut session, "SELECT pg_get_viewdef('v')").await;
+        assert!(out.contains(call), "{out}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn row_security_beside_other_actions_waits_for_version_6() {
     use meridian_types::Gate;
     for (gate, answer) in [(Gate::Sql5, "ERROR 0A000"), (Gate::Sql6, "ALTER TABLE")] {

@@ -3,7 +3,8 @@
 use std::sync::Arc;
 
 use meridian_catalog::{
-    Callee, Mode, Object, Parameter, Privileges, Returns, RoutineDesc, RoutineVolatility, SchemaId,
+    Callee, CatalogSnapshot, Mode, Object, Parameter, Privileges, Returns, RoutineDesc, RoutineVolatility,
+    SchemaId,
 };
 use meridian_datum::{CastContext, DataType, Result, SqlError, SqlState, lookup_aggregate, lookup_function};
 use sqlparser::ast;
@@ -70,6 +71,16 @@ fn check_names(given: &[(Option<String>, DataType)]) -> Result<()> {
         return Err(SqlError::new(SqlState::SYNTAX_ERROR, message));
     }
     Ok(())
+}
+
+/// `true` if `f(VARIADIC ARRAY[a, b])` and `f(a, b)` are one call for a variadic parameter of this type. `ARRAY` makes
+/// dimensions of arrays, and a whole array gets the collations of its domain or of its anonymous rows.
+pub(super) fn is_plain_list(snapshot: &CatalogSnapshot, ty: &DataType) -> bool {
+    let DataType::Array(element) = ty else { return false };
+    let base = element.base();
+    base.element().is_none()
+        && !super::row::is_record(&base)
+        && snapshot.type_collation(element) == snapshot.type_collation(&base)
 }
 
 /// A procedure as CALL sees it: its OUT parameters take arguments, which are matched but not evaluated.
@@ -217,11 +228,18 @@ impl Binder<'_> {
                 Some(name) => inputs.iter().position(|p| p.name == *name).expect("the call fits"),
                 None => i,
             };
-            let takes_rest = inputs.last().is_some_and(|p| p.mode == Mode::Variadic) && !is_variadic;
-            if takes_rest && place >= inputs.len() - 1 {
-                rest.push(value);
-            } else {
-                places[place] = Some(value);
+            let list = inputs.last().filter(|p| p.mode == Mode::Variadic && place + 1 >= inputs.len());
+            match (list, value) {
+                (Some(_), value) if !is_variadic => rest.push(value),
+                // Both spellings give one expression, so that a statement's call matches that of an index.
+                (Some(list), Expr::Array { elements, .. })
+                    if is_plain_list(self.ctx.snapshot, &list.ty)
+                        && !elements.is_empty()
+                        && elements.iter().all(|e| !e.ty().is_array()) =>
+                {
+                    rest = elements;
+                }
+                (_, value) => places[place] = Some(value),
             }
         }
         let mut args = Vec::with_capacity(inputs.len());

@@ -74,8 +74,11 @@ impl<'q> Writer<'_, 'q> {
         {
             return Ok(Node::KeyWord(format!("{}({})", call.name.to_uppercase(), call.args[0])));
         }
-        if let Some((name, args)) = self.user_call(&call.written, &call.args, &call.names, call.variadic)? {
-            return Ok(Node::Call { name, args, variadic: call.variadic });
+        if let Some((name, mut args)) =
+            self.user_call(&call.written, &call.args, &call.names, call.variadic)?
+        {
+            let variadic = call.variadic || self.gather(&call.written, &call.args, &call.names, &mut args);
+            return Ok(Node::Call { name, args, variadic });
         }
         if let Some(node) = self.spanner_call(&call)? {
             return Ok(node);
@@ -145,8 +148,9 @@ impl<'q> Writer<'_, 'q> {
 
     /// A call that the grammar spells with a key word.
     pub(super) fn call(&mut self, name: &str, args: &[&'q ast::Expr]) -> Result<Node<'q>> {
-        if let Some((name, args)) = self.user_call(name, args, &[], false)? {
-            return Ok(Node::Call { name, args, variadic: false });
+        if let Some((mark, mut nodes)) = self.user_call(name, args, &[], false)? {
+            let variadic = self.gather(name, args, &[], &mut nodes);
+            return Ok(Node::Call { name: mark, args: nodes, variadic });
         }
         Ok(Node::Call { name: name.to_owned(), args: self.taken_arguments(name, args)?, variadic: false })
     }
@@ -186,9 +190,14 @@ impl<'q> Writer<'_, 'q> {
             Some(ast::WindowType::NamedWindow(name)) => Some(Over::Named(name_of(name))),
             Some(ast::WindowType::WindowSpec(spec)) => Some(Over::Spec(self.window_spec(spec)?)),
         };
-        let (name, args) = match self.user_call(&call.written, &call.args, &[], false)? {
-            Some(found) => found,
-            None => (self.built_in_name(&call.name), self.arguments(&call.args, &taken)?),
+        let (name, args, variadic) = match self.user_call(&call.written, &call.args, &[], call.variadic)? {
+            Some((name, mut args)) => {
+                // PostgreSQL's grammar has no VARIADIC behind DISTINCT.
+                let variadic =
+                    call.variadic || !call.distinct && self.gather(&call.written, &call.args, &[], &mut args);
+                (name, args, variadic)
+            }
+            None => (self.built_in_name(&call.name), self.arguments(&call.args, &taken)?, false),
         };
         Ok(Node::Aggregate {
             name,
@@ -196,6 +205,7 @@ impl<'q> Writer<'_, 'q> {
             distinct: call.distinct,
             star: call.star,
             args,
+            variadic,
             order: call
                 .order_by
                 .iter()

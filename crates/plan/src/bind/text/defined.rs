@@ -2,11 +2,13 @@
 
 use meridian_catalog::{Callee, CastDesc, Mode, Object, OperatorDesc, Part, RoutineDesc, quote_ident};
 use meridian_datum::{CastContext, DataType, Datum, Field, Result};
+use meridian_types::Gate;
 use sqlparser::ast;
 
 use super::expr::{row_items, type_of_assigned};
 use super::node::{By, Node, Piece};
 use super::{Rows, Writer};
+use crate::bind::routine::is_plain_list;
 
 impl<'q> Writer<'_, 'q> {
     /// The name and the arguments of a call as they are stored, if it is one of a user's function.
@@ -39,6 +41,33 @@ impl<'q> Writer<'_, 'q> {
             });
         }
         Ok(Some((called, nodes)))
+    }
+
+    /// Gathers the `nodes` of a call's variadic arguments into one array, and tells whether it has. Written apart, they
+    /// could choose a later overload when the text is read from a dump.
+    pub(super) fn gather(
+        &self,
+        name: &str,
+        args: &[&'q ast::Expr],
+        names: &[Option<String>],
+        nodes: &mut Vec<Node<'q>>,
+    ) -> bool {
+        let last = self.choices.routine(name).and_then(|routine| routine.inputs().enumerate().last());
+        let Some((first, list)) = last else { return false };
+        let is_spread =
+            list.mode == Mode::Variadic && first < args.len() && names.iter().all(Option::is_none);
+        // Older nodes ignore VARIADIC in ROWS FROM, and would not match the call with a statement's.
+        if !is_spread || !self.ctx.snapshot.has(Gate::Sql6) || !is_plain_list(self.ctx.snapshot, &list.ty) {
+            return false;
+        }
+        // Rows of other types are printed without a cast, and would not make one array.
+        let row = list.ty.base().element().filter(DataType::is_composite);
+        if row.is_some_and(|row| args[first..].iter().any(|e| self.ty(e).oid() != row.oid())) {
+            return false;
+        }
+        let elements = nodes.split_off(first);
+        nodes.push(Node::Array { elements, ty: list.ty.clone() });
+        true
     }
 
     /// The mark of a user's function.

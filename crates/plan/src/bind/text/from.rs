@@ -337,8 +337,11 @@ impl<'q> Writer<'_, 'q> {
         } else if self.unnests_apart() {
             self.rows_from_arrays(&args)?;
         } else {
-            let (name, args) = match self.user_call(&written, &args, &names, variadic)? {
-                Some(found) => found,
+            let (name, args, variadic) = match self.user_call(&written, &args, &names, variadic)? {
+                Some((name, mut nodes)) => {
+                    let variadic = variadic || self.gather(&written, &args, &names, &mut nodes);
+                    (name, nodes, variadic)
+                }
                 None if written.starts_with("spanner.") => {
                     return Err(SqlError::unsupported(format!("{written} in FROM of a stored query")));
                 }
@@ -349,7 +352,7 @@ impl<'q> Writer<'_, 'q> {
                     };
                     let named = names.into_iter().zip(args).map(|(name, e)| (name.map(|name| (name, at)), e));
                     let args = in_order(&function, named.collect(), at)?;
-                    (name, self.taken_arguments(&function, &args)?)
+                    (name, self.taken_arguments(&function, &args)?, variadic)
                 }
             };
             let call = Node::Call { name, args, variadic };

@@ -139,6 +139,7 @@ pub(super) enum Node<'q> {
         /// `WITHIN GROUP (ORDER BY ...)`
         within: Vec<Key<'q>>,
         args: Vec<Node<'q>>,
+        variadic: bool,
         order: Vec<Key<'q>>,
         filter: Option<Box<Node<'q>>>,
         over: Option<Over<'q>>,
@@ -311,8 +312,13 @@ impl<'q> Writer<'_, 'q> {
     }
 
     pub(super) fn list(&mut self, nodes: &[Node<'q>]) -> Result<()> {
+        self.argument_list(nodes, false)
+    }
+
+    fn argument_list(&mut self, nodes: &[Node<'q>], is_variadic: bool) -> Result<()> {
         for (i, node) in nodes.iter().enumerate() {
             self.text(if i > 0 { ", " } else { "" });
+            self.text(if is_variadic && i + 1 == nodes.len() { "VARIADIC " } else { "" });
             self.node(node, true)?;
         }
         Ok(())
@@ -343,11 +349,7 @@ impl<'q> Writer<'_, 'q> {
             }
             N::Call { name, args, variadic } => {
                 self.texts(&[&called(name, function_name), "("]);
-                for (i, arg) in args.iter().enumerate() {
-                    self.text(if i > 0 { ", " } else { "" });
-                    self.text(if *variadic && i + 1 == args.len() { "VARIADIC " } else { "" });
-                    self.node(arg, true)?;
-                }
+                self.argument_list(args, *variadic)?;
                 self.text(")");
             }
             N::Syntax(pieces) => self.pieces(pieces)?,
@@ -456,10 +458,10 @@ impl<'q> Writer<'_, 'q> {
                 self.node(otherwise, true)?;
                 self.key_word("END", -ITEM, 0, 0);
             }
-            N::Aggregate { name, distinct, star, within, args, order, filter, over } => {
+            N::Aggregate { name, distinct, star, within, args, variadic, order, filter, over } => {
                 self.texts(&[&called(name, quote_ident), if *distinct { "(DISTINCT " } else { "(" }]);
                 self.text(if *star { "*" } else { "" });
-                self.list(args)?;
+                self.argument_list(args, *variadic)?;
                 if !order.is_empty() {
                     self.text(" ORDER BY ");
                     self.keys(order)?;
