@@ -121,6 +121,10 @@ impl Replica {
         if !leader.serving || self.leads_sealed() {
             return Verdict::Poll;
         }
+        // So may the right half of a split that other replicas have applied.
+        if self.kept_by_split().is_some_and(|left| !ops_inside(ops, &left)) {
+            return Verdict::Poll;
+        }
         // Reads below the horizon are refused. If it is above the newest commit, it shows the same rows.
         let t = self.state.shown.max(self.state.gc_horizon);
         assert!(t <= leader.floor, "a later commit could get {t} or less");

@@ -6,7 +6,7 @@
 //!             --> draining: no new commits, prepares, stages
 //!             --> nothing in flight, prepared or voted: transactions with locks at or above `at` are aborted, unless
 //!                 those are passed on (`passing`); requests that wait for one there are put off
-//!             --> entry proposed, floor frozen; no more locks at or above `at`
+//!             --> entry proposed, floor frozen; no more locks or strong reads at or above `at`
 //!             --> applied on every replica: descriptor narrowed, right half created with its own group
 //!             --> answered; the leader's node campaigns for the right half; who was put off is sent there
 //! ```
@@ -21,7 +21,7 @@
 use meridian_types::{GroupId, Key, Span, TxnId};
 
 use crate::command::Command;
-use crate::leader::{Leader, Phase, Splitting, Work};
+use crate::leader::{Phase, Splitting, Work};
 use crate::passing::Heir;
 use crate::planted::Planted;
 use crate::replica::{Replica, Step};
@@ -156,12 +156,16 @@ impl Replica {
         Some((Span::new(start, Some(at.clone())), Span::new(at.clone(), end)))
     }
 
+    /// The keys that stay here, while a split is on its way. The others may have another leader already.
+    pub(crate) fn kept_by_split(&self) -> Option<Span> {
+        let is_proposed = self.leader.as_ref()?.splitting.as_ref()?.proposed;
+        self.halves().filter(|_| is_proposed).map(|(left, _)| left)
+    }
+
     /// True when work would lock what a split that is on its way takes from this shard.
     pub(crate) fn is_beside_split(&self, work: &Work) -> bool {
-        let proposed = |leader: &Leader| leader.splitting.as_ref().is_some_and(|s| s.proposed);
-        self.leader.as_ref().is_some_and(proposed)
-            && !self.config.has(Planted::LockBesideSplit)
-            && self.halves().is_some_and(|(left, _)| !work.is_inside(&left))
+        !self.config.has(Planted::LockBesideSplit)
+            && self.kept_by_split().is_some_and(|left| !work.is_inside(&left))
     }
 
     pub(crate) fn on_split(&mut self, left: ShardDescriptor, right: ShardDescriptor, cx: &mut Step<'_>) {

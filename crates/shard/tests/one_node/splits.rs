@@ -87,6 +87,31 @@ fn nobody_locks_what_a_split_that_is_on_its_way_takes() {
     assert!(shard.replica.locks().is_empty());
 }
 
+/// The other replicas may have applied the split, and committed in the right half.
+#[test]
+fn a_leader_that_lags_behind_its_split_serves_no_strong_read_of_the_right_half() {
+    let mut shard = Shard::new();
+    shard.commit(blind(1), vec![put("a", "1"), put("x", "2")]).unwrap();
+    let applied = shard.replica.emitted_slot();
+    shard.replica.hold_applies(Some(applied));
+    let split = shard.ask(Request::Split {
+        at: key("m"),
+        new_group: GroupId::new(8),
+        generation: None,
+        is_lean: true,
+    });
+    let now = shard.now();
+    assert_eq!(shard.replica.try_strong_read(&get("x"), now), None);
+    let right = shard.ask(Request::Read { mode: ReadMode::Strong, ops: get("x") });
+    let both = shard.ask(Request::Read { mode: ReadMode::Strong, ops: vec![scan("a", "z")] });
+    assert_eq!(shard.strong("a").0, Some(Bytes::from_static(b"1")));
+    assert!(shard.answers.is_empty(), "{:?}", shard.answers);
+    shard.replica.hold_applies(None);
+    shard.pass(Duration::from_millis(20));
+    assert!(matches!(shard.answer(split), Ok(Response::Split { .. })));
+    assert!(shard.is_wrong_shard(right) && shard.is_wrong_shard(both));
+}
+
 /// A scan waits for a key that stays, and wants what goes, too; another waits behind it.
 #[test]
 fn who_waits_across_a_split_gets_no_lock_beyond_it() {
