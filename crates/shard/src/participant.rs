@@ -193,9 +193,15 @@ impl Replica {
         // transactions, so an unresolved record is always at the shard that holds its key.
         let is_active = self.leader_mut().txns.get(&txn).is_some_and(|t| t.phase == Phase::Active);
         let only_unlocks = is_active && outcome == Outcome::Aborted;
-        if !only_unlocks && key.is_some_and(|key| !self.state.descriptor.span.contains(key.as_bytes())) {
-            let descriptor = self.state.descriptor.clone();
-            return cx.reply(id, Err(ShardError::WrongShard { descriptor }));
+        if let Some(key) = key.filter(|_| !only_unlocks) {
+            if !self.state.descriptor.span.contains(key.as_bytes()) {
+                let descriptor = self.state.descriptor.clone();
+                return cx.reply(id, Err(ShardError::WrongShard { descriptor }));
+            }
+            // The part may be prepared at the right half of a split that is not applied here yet.
+            if self.kept_by_split().is_some_and(|left| !left.contains(key.as_bytes())) {
+                return cx.reply(id, Err(ShardError::Overloaded));
+            }
         }
         let is_prepared = self.state.unresolved(&txn).is_some();
         let leader = self.leader_mut();

@@ -87,9 +87,9 @@ fn nobody_locks_what_a_split_that_is_on_its_way_takes() {
     assert!(shard.replica.locks().is_empty());
 }
 
-/// The other replicas may have applied the split, and committed in the right half.
+/// The other replicas may have applied the split, and prepared or committed in the right half.
 #[test]
-fn a_leader_that_lags_behind_its_split_serves_no_strong_read_of_the_right_half() {
+fn a_leader_that_lags_behind_its_split_does_not_answer_for_the_right_half() {
     let mut shard = Shard::new();
     shard.commit(blind(1), vec![put("a", "1"), put("x", "2")]).unwrap();
     let applied = shard.replica.emitted_slot();
@@ -106,6 +106,10 @@ fn a_leader_that_lags_behind_its_split_serves_no_strong_read_of_the_right_half()
     let both = shard.ask(Request::Read { mode: ReadMode::Strong, ops: vec![scan("a", "z")] });
     assert_eq!(shard.strong("a").0, Some(Bytes::from_static(b"1")));
     assert!(shard.answers.is_empty(), "{:?}", shard.answers);
+    let outcome = Outcome::Committed(shard.time);
+    let resolve = |k| Request::Resolve { id: txn(99), outcome, key: Some(key(k)) };
+    assert_eq!(shard.call(resolve("x")), Err(ShardError::Overloaded));
+    assert_eq!(shard.call(resolve("a")), Ok(Response::Done));
     shard.replica.hold_applies(None);
     shard.pass(Duration::from_millis(20));
     assert!(matches!(shard.answer(split), Ok(Response::Split { .. })));
