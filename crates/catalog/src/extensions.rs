@@ -207,6 +207,11 @@ pub fn with_schemas(text: &str, schema: &dyn Fn(&Extension) -> Option<String>) -
     {
         let Some((extension, name, length)) = mark_at(&text[at..]) else { continue };
         let shown = match schema(extension) {
+            // Only a subquery has a blank behind its parenthesis.
+            None if name == "=" && text[at + length..].starts_with(" ANY ( ") => {
+                out.replace_range(at..at + length + " ANY".len(), "IN");
+                continue;
+            }
             None => name.to_owned(),
             Some(schema) if name.starts_with(char::is_alphabetic) => format!("{schema}.{name}"),
             Some(schema) => format!("OPERATOR({schema}.{name})"),

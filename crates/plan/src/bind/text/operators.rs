@@ -267,7 +267,8 @@ impl<'q> Writer<'_, 'q> {
                 shown = stored_operator(symbol, &types[0], &types[1]);
             }
         }
-        let words = match (symbol, quantifier) {
+        // IN cannot name the schema of an extension's operator.
+        let words = match (shown.as_str(), quantifier) {
             ("=", "ANY ") => " IN ".to_owned(),
             _ => format!(" {shown} {quantifier}"),
         };
