@@ -102,6 +102,21 @@ pub(super) fn stored_operator(symbol: &str, left: &DataType, right: &DataType) -
     extension.map_or_else(|| symbol.to_owned(), |extension| extension.marked(symbol))
 }
 
+/// `true` for the names of PostgreSQL's own functions that `citext` overloads. Dumps call those in its schema.
+pub(super) fn is_overloaded_by_citext(name: &str) -> bool {
+    matches!(name, "max" | "min" | "replace" | "split_part" | "strpos" | "translate")
+        || matches!(
+            name.strip_prefix("regexp_"),
+            Some("match" | "matches" | "replace" | "split_to_array" | "split_to_table")
+        )
+}
+
+/// The name of such an overload in stored SQL, if it is the one that takes this type first.
+pub(super) fn stored_overload(name: &str, first: &DataType) -> Option<String> {
+    let extension = extension_of_type(&first.base()).filter(|e| e.name == "citext")?;
+    (is_overloaded_by_citext(name) && !first.base().is_array()).then(|| extension.marked(name))
+}
+
 /// The extension that a set-returning function comes from.
 pub(super) fn extension_of_rows(name: &str) -> Option<&'static Extension> {
     let of_type = |def: &SetDef| def.args.iter().find_map(|ty| extension_of_type(&ty.data_type()?));

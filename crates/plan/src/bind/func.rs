@@ -11,6 +11,7 @@ use sqlparser::ast::{self, FunctionArg, FunctionArgExpr, FunctionArguments};
 
 use super::arguments::{Named, has_parameters, in_order};
 use super::expr::{Cx, position};
+use super::extension::is_overloaded_by_citext;
 use super::json::{JsonRows, makes_json};
 use super::text::Choice;
 use super::{At, Binder, Resolver, function_names, name_of, pos, position_of};
@@ -85,7 +86,13 @@ impl Binder<'_> {
         let is_users = || !self.resolver.routines_named(&crate::parse::dotted::join(&parts)).is_empty();
         let mut call = call_with_names(f, &is_users)?;
         let [schema, name] = parts.as_slice() else { return Ok(call) };
-        if schema != "pg_catalog" && extension_with(name).is_some() && self.of_extension(&parts).is_none() {
+        if is_overloaded_by_citext(name) && self.of_extension(&parts).is_some() {
+            call.name.clone_from(name);
+            call.written = format!("pg_catalog.{name}");
+        } else if schema != "pg_catalog"
+            && extension_with(name).is_some()
+            && self.of_extension(&parts).is_none()
+        {
             call.name = crate::parse::dotted::join(&parts);
             call.written.clone_from(&call.name);
             if self.resolver.routines_on_path(&call.name).is_empty() {
@@ -480,8 +487,15 @@ impl Resolver<'_> {
     /// `true` if an extension in this schema has a function of this name.
     pub(super) fn is_of_extension(&self, schema: &str, name: &str) -> bool {
         let snapshot = self.ctx.snapshot;
+        // Users give these names to their own functions, too, which are then meant.
+        let overloading = || {
+            let qualified = crate::parse::dotted::join(&[schema.to_owned(), name.to_owned()]);
+            self.routines_on_path(&qualified).is_empty().then_some("citext")
+        };
         let home = || {
-            let made = snapshot.database(self.ctx.database)?.notes.extensions.get(extension_with(name)?)?;
+            let extension =
+                if is_overloaded_by_citext(name) { overloading()? } else { extension_with(name)? };
+            let made = snapshot.database(self.ctx.database)?.notes.extensions.get(extension)?;
             snapshot.schema_by_id(*made)
         };
         home().is_some_and(|home| home.name == schema)

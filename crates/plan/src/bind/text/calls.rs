@@ -7,6 +7,7 @@ use super::Writer;
 use super::choices::Choice;
 use super::expr::is_star;
 use super::node::{Key, Node, Over, Piece, Window};
+use crate::bind::extension::{is_overloaded_by_citext, stored_overload};
 use crate::bind::func::{CallSyntax, call_with_names, is_row_constructor};
 use crate::bind::literal::literal_type;
 use crate::bind::name_of;
@@ -40,8 +41,12 @@ impl<'q> Writer<'_, 'q> {
             return Ok(construct);
         }
         let written = f.name.0.last().and_then(|part| part.as_ident()).map(name_of).unwrap_or_default();
-        let is_users = self.choices.routine(&crate::parse::dotted::join(&[written])).is_some();
-        let call = call_with_names(f, &|| is_users)?;
+        let is_users =
+            self.choices.routine(&crate::parse::dotted::join(std::slice::from_ref(&written))).is_some();
+        let mut call = call_with_names(f, &|| is_users)?;
+        if !is_users && is_overloaded_by_citext(&written) {
+            call.name = written;
+        }
         if is_row_constructor(f) {
             return self.row(&call.args);
         }
@@ -102,13 +107,18 @@ impl<'q> Writer<'_, 'q> {
             }
         }
         let args = self.taken_arguments(&call.name, &call.args)?;
-        Ok(Node::Call { name: self.built_in_name(&call.name), args, variadic: call.variadic })
+        Ok(Node::Call { name: self.built_in_name(&call.name, &call.args), args, variadic: call.variadic })
     }
 
     /// The name of a built-in function. It keeps a written `pg_catalog` where a user's function could take its place.
-    pub(super) fn built_in_name(&self, name: &str) -> String {
-        let is_needed = self.choices.has(|choice| matches!(choice, Choice::Shadowed));
-        if is_needed { format!("pg_catalog.{name}") } else { name.to_owned() }
+    pub(super) fn built_in_name(&self, name: &str, args: &[&'q ast::Expr]) -> String {
+        if self.choices.has(|choice| matches!(choice, Choice::Shadowed)) {
+            return format!("pg_catalog.{name}");
+        }
+        let given: Vec<DataType> = args.iter().map(|arg| self.ty(arg)).collect();
+        let taken = self.choices.taken(name, &given);
+        let first = taken.first().filter(|ty| **ty != DataType::Unknown).or(given.first());
+        first.and_then(|ty| stored_overload(name, ty)).unwrap_or_else(|| name.to_owned())
     }
 
     /// `type 'text'`. A constant does not tell a domain or a length, so a literal with one becomes a cast.
@@ -197,7 +207,7 @@ impl<'q> Writer<'_, 'q> {
                     call.variadic || !call.distinct && self.gather(&call.written, &call.args, &[], &mut args);
                 (name, args, variadic)
             }
-            None => (self.built_in_name(&call.name), self.arguments(&call.args, &taken)?, false),
+            None => (self.built_in_name(&call.name, &call.args), self.arguments(&call.args, &taken)?, false),
         };
         Ok(Node::Aggregate {
             name,

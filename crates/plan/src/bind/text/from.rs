@@ -348,7 +348,7 @@ impl<'q> Writer<'_, 'q> {
                 None => {
                     let name = match parts.as_slice() {
                         [schema, _] if schema == "meridian" || schema == "information_schema" => written,
-                        _ => self.built_in_name(&function),
+                        _ => self.built_in_name(&function, &args),
                     };
                     let named = names.into_iter().zip(args).map(|(name, e)| (name.map(|name| (name, at)), e));
                     let args = in_order(&function, named.collect(), at)?;

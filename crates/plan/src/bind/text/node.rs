@@ -254,6 +254,8 @@ fn called(name: &str, quote: fn(&str) -> String) -> String {
         Some((schema @ ("pg_catalog" | "meridian" | "information_schema"), own)) => {
             format!("{schema}.{}", quote(own))
         }
+        // The mark of an extension is no part of the name.
+        _ if name.starts_with("/*") => name.to_owned(),
         _ => quote(name),
     }
 }
