@@ -78,7 +78,7 @@ pub(crate) fn shown_text<'t>(
 ) -> Cow<'t, str> {
     let named =
         meridian_catalog::stored_oids::with_names(text, &|oid, ty| reg_text(oid, ty, snapshot, session));
-    meridian_catalog::types::with_bit_strings(named)
+    meridian_catalog::types::with_bit_strings(text_search::with_unaccent(named, Scope { snapshot, session }))
 }
 
 /// Gives a stored expression in PostgreSQL's pretty form. That takes the parser, which the planner has.

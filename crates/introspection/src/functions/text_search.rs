@@ -1,5 +1,7 @@
 //! The names of text search configurations and dictionaries.
 
+use std::borrow::Cow;
+
 use meridian_catalog::{SchemaId, quote_ident};
 use meridian_datum::Result;
 use meridian_datum::plain::text_search::{SearchKind, UNACCENT};
@@ -60,4 +62,20 @@ pub(super) fn text(kind: SearchKind, oid: u32, scope: Scope<'_>) -> Option<Strin
     };
     let (schema, name) = (quote_ident(&scope.snapshot.schema_by_id(schema)?.name), quote_ident(name));
     Some(if is_visible(kind, oid, scope)? { name } else { format!("{schema}.{name}") })
+}
+
+/// Stored texts have the dictionary `unaccent` by its bare name. This gives it its schema where it needs that.
+pub(super) fn with_unaccent<'t>(mut stored: Cow<'t, str>, scope: Scope<'_>) -> Cow<'t, str> {
+    const CONSTANT: &str = "'unaccent'::regdictionary";
+    if !stored.contains(CONSTANT) {
+        return stored;
+    }
+    let Some(name) = text(SearchKind::Dictionary, UNACCENT, scope) else { return stored };
+    let literal = format!("'{}'", name.replace('\'', "''"));
+    for range in meridian_catalog::stored_oids::quoted(&stored).into_iter().rev() {
+        if stored[range.start..].starts_with(CONSTANT) {
+            stored.to_mut().replace_range(range, &literal);
+        }
+    }
+    stored
 }
