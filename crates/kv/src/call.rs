@@ -185,6 +185,17 @@ impl Tries {
         Tries { first: first.map(Box::new), ..self }
     }
 
+    /// Adds a failure to the current series, and returns the time at which that is given up.
+    fn note_failure(&mut self, now: Instant) -> Instant {
+        // A long gap means that a shard was working on the request, so a new series starts.
+        let began = match self.failing {
+            Some((began, last)) if now - last < self.within / 4 => began,
+            _ => now,
+        };
+        self.failing = Some((began, now));
+        began + self.within
+    }
+
     /// Backs off exponentially, or fails once the time limit is reached.
     pub(crate) async fn pause(&mut self, core: &Core, detail: &'static str) -> Result<(), KvError> {
         let pause = limits::PAUSE_MIN.saturating_mul(1 << self.count.min(16)).min(limits::PAUSE_MAX);
@@ -197,10 +208,9 @@ impl Tries {
         other: impl Future<Output = T>,
         detail: &'static str,
     ) -> Result<T, KvError> {
-        let now = Instant::now();
-        let (began, _) = *self.failing.get_or_insert((now, now));
+        let deadline = self.note_failure(Instant::now());
         let other = self.wait_limits.unless_stopped(other);
-        let done = tokio::time::timeout_at(began + self.within, other).await;
+        let done = tokio::time::timeout_at(deadline, other).await;
         done.unwrap_or_else(|_| Err(KvError::Unavailable { detail: detail.into() }))
     }
 
@@ -217,14 +227,8 @@ impl Tries {
     #[boxed]
     async fn pause_for(&mut self, core: &Core, pause: Duration, detail: &'static str) -> Result<(), KvError> {
         let now = Instant::now();
-        // A long gap means that a shard was working on the request, so a new series starts.
-        let began = match self.failing {
-            Some((began, last)) if now - last < self.within / 4 => began,
-            _ => now,
-        };
-        self.failing = Some((began, now));
         self.count += 1;
-        if now - began >= self.within {
+        if now >= self.note_failure(now) {
             return Err(KvError::Unavailable { detail: detail.into() });
         }
         self.wait_limits.unless_stopped(tokio::time::sleep(core.jitter(pause))).await
@@ -249,8 +253,6 @@ impl Setbacks {
             }
             return Ok(());
         }
-        // A leader has worked on the request, so earlier failures take no time from the search for the next.
-        tries.failing = None;
         self.slow += 1;
         if self.slow > limits::LOST_LEADERS_MAX {
             return Err(KvError::Unavailable { detail: "a shard loses one leader after another".into() });

@@ -82,6 +82,18 @@ async fn a_shard_without_a_leader_is_given_up_after_a_while() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_lock_wait_takes_no_time_from_the_wait_for_another_search() {
+    let mut tries = Tries::new();
+    for _ in 0..2 {
+        let search = tokio::time::sleep(crate::limits::PAUSE_MAX);
+        assert_eq!(tries.wait_for(search, "no leader").await, Ok(()));
+        tokio::time::sleep(2 * crate::limits::GIVE_UP_AFTER).await;
+    }
+    let endless = tries.wait_for(std::future::pending::<()>(), "no leader").await;
+    assert!(matches!(endless, Err(KvError::Unavailable { .. })));
+}
+
+#[tokio::test(start_paused = true)]
 async fn overload_is_waited_out() {
     let (fake, gateway) = warm_cluster().await;
     fake.answer("Read", Err(ShardError::Overloaded));
