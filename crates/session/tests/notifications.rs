@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use meridian_keys::{DescriptorId, SystemKey};
-use meridian_kv_api::{Kv, Locking, ReadBound, ReadOnlyOptions, ScanRequest};
+use meridian_kv_api::{Kv, Locking, ReadBound, ReadOnlyOptions, ReadWriteOptions, ScanRequest};
 
 use super::{World, run_block};
 
@@ -33,5 +33,34 @@ async fn a_burst_that_was_read_soon_leaves_the_queue() {
     let page =
         txn.scan(ScanRequest { span, reverse: false, limit: 1, locking: Locking::PLAIN }).await.unwrap();
     assert_eq!(page.rows.len(), 0);
+    delivery.abort();
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_listen_during_an_outage_outlives_the_lost_place_of_its_node() {
+    let world = World::new().await;
+    let services = world.factory.services().clone();
+    let database = services.catalog.latest().database("defaultdb").unwrap().id;
+    let (mut lost, mut listener) = (world.session().await, world.session().await);
+    assert_eq!(run_block(&mut lost, "listen c").await, "LISTEN\n");
+    // The node's lease ends, and the queue stays out of reach until its extension is due.
+    world.kv.advance(meridian_types::Duration::from_secs(31));
+    let outage = world.kv.begin(ReadWriteOptions::default());
+    let queue = SystemKey::NotificationQueue(DescriptorId::new(u64::from(database.0))).encode();
+    outage.get(queue, Locking::EXCLUSIVE).await.unwrap();
+    world.kv.advance(meridian_types::Duration::from_secs(1));
+    let delivery = tokio::spawn(services.deliver_notifications(std::future::pending()));
+    let recovery = async {
+        tokio::time::sleep(Duration::from_secs(6)).await;
+        outage.rollback().await;
+    };
+    let (out, ()) = tokio::join!(run_block(&mut listener, "listen c"), recovery);
+    assert_eq!(out, "LISTEN\n");
+    tokio::time::sleep(Duration::from_secs(1)).await;
+
+    let mut sender = world.session().await;
+    assert_eq!(run_block(&mut sender, "notify c").await, "NOTIFY\n");
+    tokio::time::timeout(Duration::from_secs(5), listener.notified()).await.expect("the listener is woken");
+    assert_eq!(listener.notifications().await.len(), 1);
     delivery.abort();
 }

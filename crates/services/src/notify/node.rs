@@ -252,8 +252,8 @@ impl NodeNotifications {
         match feed.merged.read(&self.kv, &self.catalog.latest()).await {
             Ok(()) => {}
             Err(KvError::SnapshotTooOld { .. }) => {
-                feed.lose();
-                self.feeds.lock().retain(|_, known| !std::ptr::eq(&**known, feed));
+                let _serial = self.begin.lock().await;
+                self.end(feed);
             }
             Err(error) => tracing::debug!(%error, "notifications are read later"),
         }
@@ -372,6 +372,12 @@ impl NodeNotifications {
         Ok(Listening::new(feed.clone(), feed.add(next, cancel)))
     }
 
+    /// Ends a feed and its sessions. Its database may have a newer one by now, which stays. The caller holds `begin`.
+    fn end(&self, feed: &Feed) {
+        feed.lose();
+        self.feeds.lock().retain(|_, known| !std::ptr::eq(&**known, feed));
+    }
+
     fn feeds(&self) -> Vec<Arc<Feed>> {
         self.feeds.lock().values().cloned().collect()
     }
@@ -440,8 +446,7 @@ impl NodeNotifications {
                     }
                 };
                 if is_over {
-                    feed.lose();
-                    self.feeds.lock().remove(&feed.database);
+                    self.end(&feed);
                 }
             }
         }
