@@ -115,6 +115,8 @@ pub(super) struct Slot {
 pub(super) struct Written {
     pub(super) is_in_transaction: bool,
     pub(super) objects: Vec<ObjectId>,
+    /// The tables that the transaction has locked in SHARE mode.
+    pub(super) shared: Vec<ObjectId>,
     /// Takes the place of a reliance's number: [`Registry::last_closed`] at the transaction's first write.
     number: u64,
 }
@@ -309,8 +311,13 @@ impl Registry {
         self.note_locks(&state);
         let requests = state.closures.iter().map(|known| &known.request);
         let mut locks = requests.filter(|lock| lock.step() == Step::Close && lock.locks(object));
-        // The holder of a lock writes without listing itself, so the next lock waits for it only at the rows.
+        // The holder of a lock writes without listing itself, so the next lock waits for it only at the rows. Two SHARE
+        // locks do not meet there, and a new row of a table without a key has no lock of its own.
         if locks.clone().any(|lock| lock.pid == slot.pid) {
+            let mut written = slot.written.lock();
+            if written.shared.contains(&object) {
+                written.add(object, self);
+            }
             return Ok(());
         }
         if courtesy != Courtesy::None

@@ -45,9 +45,15 @@ impl WriteLocks {
         Ok(())
     }
 
+    /// Notes tables that the transaction has locked in SHARE mode. Other locks must wait for its writes of them.
+    pub fn note_shared(&self, tables: impl IntoIterator<Item = ObjectId>) {
+        self.slot.written.lock().shared.extend(tables);
+    }
+
     /// Lets the locks go on that wait for the transaction.
     pub fn release(&self) {
         let mut written = self.slot.written.lock();
+        written.shared.clear();
         if !written.objects.is_empty() {
             written.objects.clear();
             if self.registry.has_locks.load(SeqCst) {

@@ -57,6 +57,18 @@ async fn a_lock_waits_for_a_lone_statement_that_has_only_drawn() {
 }
 
 #[tokio::test]
+async fn a_share_lock_waits_for_the_writes_under_another() {
+    let (_world, mut sessions) = three().await;
+    run(&mut sessions[0], "create table log (a int); create table seen (n bigint)").await;
+    run(&mut sessions[0], "begin; lock log in share mode; insert into log values (1)").await;
+    assert!(run_block(&mut sessions[2], "begin; lock log in share mode nowait").await.contains("55P03"));
+    run(&mut sessions[2], "rollback").await;
+    let counts = "begin; lock log in share mode; insert into seen select count(*) from log; commit";
+    behind(&mut sessions, counts, "commit").await;
+    assert_eq!(value(&mut sessions[2], "select n from seen").await, "1");
+}
+
+#[tokio::test]
 async fn a_read_only_block_locks_a_table_until_it_ends() {
     for level in ["read committed", "repeatable read"] {
         let (_world, mut sessions) = three().await;

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use meridian_catalog::{Impact, TableRef};
+use meridian_catalog::{Impact, ObjectId, TableRef};
 use meridian_datum::SqlError;
 use meridian_exec::{Statement, lock_table, lock_table_start};
 use meridian_kv_api::{LockWait, Locking, ReadLock, ReadWriteOptions, Reads};
@@ -49,6 +49,9 @@ impl Session {
             }
         }
         drained.locked();
+        if awaits_writers && !exclusive {
+            self.client.view.write_locks.note_shared(tables.iter().map(|table| ObjectId::from(table.id)));
+        }
         let locked = tables.iter().map(|table| table.id.into()).collect();
         // DROP TABLE and RENAME spoil no read, and wait only for writers.
         let impact = Impact::READS | Impact::WRITES;
