@@ -94,6 +94,8 @@ pub(crate) struct Core {
     /// Whether the group rests, with node-wide beats in place of its own heartbeats.
     pub(crate) rest: Rest,
     pub(crate) ticket: Option<Ticket>,
+    /// The attempts to find or elect a leader that have failed.
+    pub(crate) failed_elections: usize,
     /// The last slot at the previous idle check. It has not changed since `idle_since` (monotonic time).
     pub(crate) idle_at: Slot,
     pub(crate) idle_since: Timestamp,
@@ -161,6 +163,7 @@ impl Cell {
                 absorbed: None,
                 rest: Rest::Awake,
                 ticket: None,
+                failed_elections: 0,
                 idle_at: NEVER_IDLE,
                 idle_since: Timestamp::ZERO,
                 demand: Demand::new(Timestamp::ZERO),

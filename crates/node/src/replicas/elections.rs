@@ -81,6 +81,9 @@ impl Replicas {
             }
             (Election::None | Election::Running, Some(_)) => None,
             (Election::Due, ticket) => {
+                if ticket == Some(Ticket::Admitted) {
+                    self.note_failed_election(core);
+                }
                 let rank = self.rank(host, core, is_wanted);
                 if matches!(ticket, Some(Ticket::Waiting(held)) if held <= rank) {
                     return false;

@@ -13,6 +13,8 @@
 //! that were split off meanwhile goes with the rest: their other members send a snapshot when they talk to it.
 //! Beside a witness only one of those may have the rows, so such a shard splits only while its voters are present.
 //!
+//! All members that the replica knows may have left too. So while it finds no leader, it also asks the other nodes.
+//!
 //! Invariants: promise and vote survive, so a node that becomes a member again has not forgotten what it promised (I-3);
 //! what it accepted does not, so no snapshot begins a replica here whose descriptor is not newer than the removal; and
 //! none begins in a span that is being erased.
@@ -22,7 +24,7 @@ use std::time::Duration;
 
 use meridian_keys::local;
 use meridian_mvcc::erase_span;
-use meridian_paxos::Message;
+use meridian_paxos::{Envelope, Message};
 use meridian_rpc::peer::PeerMessage;
 use meridian_shard::{Input, ShardError, Stranger};
 use meridian_storage::{Durability, Family, StorageError, WriteBatch};
@@ -31,14 +33,35 @@ use meridian_types::{GroupId, NodeId, Span};
 use super::{Parts, Replicas};
 use crate::background::Hurry;
 use crate::host::Host;
-use crate::replicas::cell::{Cell, Phase};
+use crate::replicas::cell::{Cell, Core, Phase};
 use crate::replicas::merges::ABSORBED;
 
 /// The pause between two attempts to erase a replica on a full disk. The rows go at the first, which makes room for the
 /// log's records.
 const ROOM_PAUSE: Duration = Duration::from_secs(1);
 
+/// One in so many failed elections asks a node outside the group. The members come first, since their logs reach further
+/// back than those of their successors.
+const ASK_OUTSIDE_EVERY: usize = 4;
+
 impl Replicas {
+    /// Now and then asks one of the other nodes for the log, each in turn. The replica's next tick sends the message.
+    pub(super) fn note_failed_election(&self, core: &mut Core) {
+        core.failed_elections += 1;
+        if !core.failed_elections.is_multiple_of(ASK_OUTSIDE_EVERY) {
+            return;
+        }
+        let shard = core.replica.descriptor();
+        let mut outside = self.peers.others();
+        outside.retain(|node| shard.replicas.iter().all(|(member, _)| member != node));
+        let Some(place) = (core.failed_elections / ASK_OUTSIDE_EVERY).checked_rem(outside.len()) else {
+            return;
+        };
+        let message = Message::CatchUp { from_slot: core.replica.chosen().0.next() };
+        let envelope = Envelope { group: shard.group, from: self.node, to: outside[place], message };
+        self.peers.send_all(std::iter::once(envelope));
+    }
+
     /// True for what a replica sends that does not know that it was removed; it is taught or told.
     pub(crate) fn is_stranger(
         &self,

@@ -108,6 +108,30 @@ fn a_replica_that_was_away_while_it_was_removed_is_told_and_cleans_up() {
     assert_eq!(voters(&change(&cluster, 2, Some(MemberKind::Voter))).len(), 4);
 }
 
+/// It would keep its rows for ever, and refuse the snapshots of all shards that were split off meanwhile.
+#[test]
+fn a_removed_replica_cleans_up_although_all_members_that_it_knows_have_left() {
+    let mut cluster = Cluster::empty(5, NodeOptions::default());
+    cluster.bootstrap(&[0, 1], GROUP);
+    let ts = cluster.commit(0, GROUP, &[write("k", "1")]);
+    change(&cluster, 2, Some(MemberKind::ReadOnly));
+    assert_eq!(cluster.read_at(2, GROUP, ts, "k"), text("1"));
+    change(&cluster, 2, Some(MemberKind::Voter));
+    cluster.await_caught_up(2, GROUP);
+    cluster.stop(2);
+    for i in [3, 4] {
+        change(&cluster, i, Some(MemberKind::ReadOnly));
+        change(&cluster, i, Some(MemberKind::Voter));
+    }
+    change(&cluster, 2, None);
+    change(&cluster, 1, None);
+    (0..2).for_each(|i| cluster.stop(i));
+    cluster.start(2);
+    super::resting::introduce(&cluster);
+    eventually("it is told", || (cluster.node(2).counters().replicas_removed.get() == 1).then_some(()));
+    assert!(holds_nothing(&cluster.engines[2].data));
+}
+
 /// I-3: the log has forgotten the change of members, so the replica could form a quorum of the earlier ones.
 #[test]
 fn an_older_copy_of_the_data_brings_no_removed_replica_back() {
