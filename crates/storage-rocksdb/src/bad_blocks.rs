@@ -145,6 +145,32 @@ fn a_bad_block_of_rows_stays_until_its_hole_is_marked() {
 }
 
 #[test]
+fn records_are_looked_up_past_an_emptied_block_at_each_start() {
+    plain_and_encrypted(|header| {
+        let (folder, mut holes) = (Folder::new("emptied-records", header), Holes::default());
+        let engine = RocksEngine::open(&folder.0, &folder.options()).unwrap();
+        let mut batch = WriteBatch::new();
+        (0..20).for_each(|row| batch.put(Family::State, key(row), key(row)));
+        engine.write(batch, Durability::Synced).unwrap();
+        engine.db().flush_cf(engine.handle(Family::State)).unwrap();
+        drop(engine);
+        let engine = folder.open(&mut holes);
+        engine.verify(Scope::Records, &mut marking(&mut holes)).unwrap();
+        assert!(!engine.mender.may_have_emptied_records(), "a sound engine asks its filters");
+        drop(engine);
+        change(&folder.file(".sst"), |bytes| bytes[header + 20] ^= 0x5b);
+        for removed in [1, 0] {
+            let engine = folder.open(&mut holes);
+            assert!(engine.mender.may_have_emptied_records());
+            assert_eq!(engine.verify(Scope::Records, &mut marking(&mut holes)).unwrap().removed, removed);
+            assert!(engine.mender.may_have_emptied_records());
+            assert_eq!(engine.get(Family::State, &key(7)), Ok(None));
+            assert_eq!(engine.snapshot().get(Family::State, &key(7)), Ok(None));
+        }
+    });
+}
+
+#[test]
 fn one_wrong_bit_among_rows_leaves_a_hole_that_still_has_them() {
     plain_and_encrypted(|header| {
         let (folder, mut holes) = (Folder::filled("bad-bit", header), Holes::default());

@@ -187,7 +187,7 @@ impl RocksEngine {
     ) -> Result<Self, StorageError> {
         check_manifest(path, options.keys.as_deref())?;
         Self::restore_wal(path, options)?;
-        match Self::open(path, options) {
+        let opened = match Self::open(path, options) {
             Err(StorageError::Corruption { .. } | StorageError::Io { .. })
                 if Self::lost_writes(path, options)?.is_none()
                     && Mender::new(path, options).mend_closed(options, mark)? =>
@@ -195,7 +195,8 @@ impl RocksEngine {
                 Self::open(path, options)
             }
             opened => opened,
-        }
+        };
+        opened.inspect(|engine| engine.mender.doubt_records())
     }
 
     /// Reads one key of an engine that is not open, and changes no file. `None` also if there is no engine.
@@ -404,6 +405,9 @@ impl Engine for RocksEngine {
     }
 
     fn cached_get(&self, family: Family, key: &[u8]) -> Result<Option<Bytes>, StorageError> {
+        if self.mender.may_have_emptied_records() {
+            return seek_value(Source::Cached(self), family, key);
+        }
         let found = self.db.get_pinned_cf_opt(self.handle(family), key, &self.cached);
         found.map(to_bytes).map_err(|error| self.read_failure(error, family, key))
     }
@@ -511,8 +515,19 @@ fn to_bytes(found: Option<DBPinnableSlice<'_>>) -> Option<Bytes> {
     found.map(|value| Bytes::copy_from_slice(&value))
 }
 
+/// A lookup by a cursor, which asks no filter.
+#[cold]
+fn seek_value(source: Source<'_>, family: Family, key: &[u8]) -> Result<Option<Bytes>, StorageError> {
+    let mut cursor = RocksCursor::new(source, family, &Span::point(&Key::copy_from(key)));
+    let is_found = cursor.first()?;
+    Ok(is_found.then(|| Bytes::copy_from_slice(cursor.value())))
+}
+
 impl Reader for RocksEngine {
     fn get(&self, family: Family, key: &[u8]) -> Result<Option<Bytes>, StorageError> {
+        if self.mender.may_have_emptied_records() {
+            return seek_value(Source::Latest(self), family, key);
+        }
         let found = self.db.get_pinned_cf(self.handle(family), key);
         found.map(to_bytes).map_err(|error| self.read_failure(error, family, key))
     }
@@ -539,6 +554,9 @@ struct RocksSnapshot<'a> {
 
 impl Reader for RocksSnapshot<'_> {
     fn get(&self, family: Family, key: &[u8]) -> Result<Option<Bytes>, StorageError> {
+        if self.engine.mender.may_have_emptied_records() {
+            return seek_value(Source::Snapshot(self.engine, &self.snapshot, self.holes_known), family, key);
+        }
         let found = self.snapshot.get_pinned_cf(self.engine.handle(family), key);
         self.engine.mender.check(self.holes_known, family, &Span::point(&Key::copy_from(key)))?;
         found.map(to_bytes).map_err(|error| self.engine.read_failure(error, family, key))

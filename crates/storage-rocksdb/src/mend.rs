@@ -13,7 +13,7 @@ use std::fs::{self, File};
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 
 use meridian_storage::{Family, Hole, MarkHole, Scope, StorageError, Verified};
 use meridian_types::{Key, Span};
@@ -126,6 +126,9 @@ pub(crate) struct Mender {
     /// The holes made since the engine was opened, and their number for readers that take no lock.
     made: Mutex<Vec<Hole>>,
     count: AtomicUsize,
+    /// An earlier process may have emptied blocks of records, and no verification has looked for them yet.
+    doubts_records: AtomicBool,
+    has_mended_records: AtomicBool,
 }
 
 impl Mender {
@@ -137,7 +140,21 @@ impl Mender {
             progress: Mutex::default(),
             made: Mutex::default(),
             count: AtomicUsize::new(0),
+            doubts_records: AtomicBool::new(false),
+            has_mended_records: AtomicBool::new(false),
         }
+    }
+
+    /// Assumes emptied blocks until [`Scope::Records`] is verified.
+    pub(crate) fn doubt_records(&self) {
+        self.doubts_records.store(true, Ordering::Release);
+    }
+
+    /// True while a lookup of a record may meet an emptied block. RocksDB's `Get` follows an uninitialised pointer in
+    /// such a block (`DataBlockIter::SeekForGet`), and its iterators do not.
+    #[inline]
+    pub(crate) fn may_have_emptied_records(&self) -> bool {
+        self.doubts_records.load(Ordering::Acquire) || self.has_mended_records.load(Ordering::Acquire)
     }
 
     /// The number of holes so far. A reader takes it before it is made.
@@ -219,6 +236,9 @@ impl Mender {
         if let Scope::Next(_) = scope {
             (progress.next, verified.is_complete) = (0, true);
         }
+        if scope == Scope::Records {
+            self.doubts_records.store(false, Ordering::Release);
+        }
         Ok(verified)
     }
 
@@ -271,6 +291,12 @@ impl Mender {
         };
         // A compaction may have deleted the file since it was listed.
         if !tables(db)?.iter().any(|live| live.number == table.number) {
+            return Ok(false);
+        }
+        if leaves == Leaves::Records {
+            self.has_mended_records.store(true, Ordering::Release);
+        }
+        if matches!(verdict, Verdict::Emptied) {
             return Ok(false);
         }
         let mut lose = |span: &Span| -> Result<(), StorageError> {

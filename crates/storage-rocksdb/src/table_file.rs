@@ -74,6 +74,8 @@ pub(crate) struct Patch {
 pub(crate) enum Verdict {
     /// It is sound after these patches.
     Patches(Vec<Patch>),
+    /// It is sound, and a block of records was emptied earlier.
+    Emptied,
     /// Its blocks can't be found any more.
     Lost,
 }
@@ -278,6 +280,7 @@ struct Inspection<'a> {
     size: u64,
     sums: Sums,
     patches: Vec<Patch>,
+    has_emptied_records: bool,
 }
 
 impl Inspection<'_> {
@@ -320,8 +323,8 @@ impl Inspection<'_> {
     }
 
     /// Checks a block that points to no others.
-    fn check(&mut self, at: Handle, restores: bool, lost: Option<Span>) -> io::Result<()> {
-        if self.read(at, restores)?.is_none() {
+    fn check(&mut self, at: Handle, lost: Option<Span>) -> io::Result<()> {
+        if self.read(at, true)?.is_none() {
             self.empty(at, lost)?;
         }
         Ok(())
@@ -349,11 +352,18 @@ impl Inspection<'_> {
         Ok(())
     }
 
+    fn check_records(&mut self, at: Handle, keys: Span) -> io::Result<()> {
+        let Some(block) = self.read(at, true)? else { return self.empty(at, Some(keys)) };
+        let (stored, trailer) = block.split_at(block.len() - TRAILER);
+        self.has_emptied_records |= trailer[0] == UNCOMPRESSED && stored.ends_with(&[0; EMPTY_END]);
+        Ok(())
+    }
+
     fn check_leaves(&mut self, blocks: Vec<(Span, Handle)>, leaves: Leaves) -> io::Result<()> {
         blocks.into_iter().try_for_each(|(keys, at)| match leaves {
             Leaves::Skipped => Ok(()),
             Leaves::Rows => self.check_rows(at, keys),
-            Leaves::Records => self.check(at, true, Some(keys)),
+            Leaves::Records => self.check_records(at, keys),
         })
     }
 
@@ -398,15 +408,15 @@ impl Inspection<'_> {
         }
 
         if let Some(at) = find(RANGE_DELETIONS)? {
-            self.check(at, true, Some(keys.clone()))?;
+            self.check(at, Some(keys.clone()))?;
         }
         if let Some(at) = find(WHOLE_FILTER)? {
-            self.check(at, true, None)?;
+            self.check(at, None)?;
         }
         if let Some(at) = find(PARTITIONED_FILTER)? {
             match self.contents(at)? {
                 Some(top) => {
-                    format.entries(&top)?.into_iter().try_for_each(|(_, at)| self.check(at, true, None))?
+                    format.entries(&top)?.into_iter().try_for_each(|(_, at)| self.check(at, None))?
                 }
                 None => self.disuse_filter(meta_at, &meta)?,
             }
@@ -439,8 +449,12 @@ pub(crate) fn inspect(file: &StoredFile, size: u64, keys: &Span, leaves: Leaves)
     }
     let meta_size = u64::from(u32_at(&footer, 13));
     let offset = footer_at.checked_sub(meta_size + TRAILER as u64).ok_or_else(unknown)?;
-    let mut inspection = Inspection { file, size, sums: sums_of(&footer), patches };
+    let mut inspection =
+        Inspection { file, size, sums: sums_of(&footer), patches, has_emptied_records: false };
     let is_kept = inspection.check_all(Handle { offset, size: meta_size }, keys, leaves)?;
+    if is_kept && inspection.patches.is_empty() && inspection.has_emptied_records {
+        return Ok(Verdict::Emptied);
+    }
     Ok(if is_kept { Verdict::Patches(inspection.patches) } else { Verdict::Lost })
 }
 
