@@ -184,7 +184,7 @@ impl Applier {
             return self.act_for(own.pop());
         }
         let fires = |table: &TableRef| catalog.triggers(table).iter().any(|t| t.enabled.holds_for(true));
-        if own.iter().any(|table| fires(table) || catalog.descendants(table.id).into_iter().any(fires)) {
+        if own.iter().flat_map(|table| catalog.written_tables(table, true)).any(fires) {
             let what = "a replicated TRUNCATE of tables with several owners and with triggers for replicas";
             return Err(SqlError::unsupported(what)
                 .with_hint("Give the tables one owner, or set run_as_owner = true."));
@@ -520,7 +520,8 @@ impl Applier {
             };
             let may_set = self.is_import && !import::runs_defaults(&own, columns.len());
             table.drawn = (0..columns.len()).filter(|at| !may_set && is_drawn(at)).collect();
-            let mut indexes = catalog.descendants(own.id).into_iter().chain([&own]).flat_map(|t| &t.indexes);
+            let mut indexes =
+                catalog.partition_tree(own.id).into_iter().chain([&own]).flat_map(|t| &t.indexes);
             self.has_deferrable |= indexes.any(|index| index.timing() != Timing::Immediate);
             table.only = if own.partitioning.is_some() { "" } else { "ONLY " };
             let type_of = |name: &str| own.column_by_name(name).map(|(_, column)| column.ty.base());

@@ -90,7 +90,7 @@ fn key_names(table: &TableDesc) -> Option<Vec<&str>> {
 /// The key that all partitions of a table have, if it also decides a row's partition.
 fn key_of_partitions<'a>(catalog: &'a CatalogSnapshot, root: &TableDesc) -> Option<Vec<&'a str>> {
     root.partitioning.as_ref()?;
-    let below = catalog.descendants(root.id);
+    let below = catalog.partition_tree(root.id);
     let leaves = below.iter().copied().filter(|table| table.partitioning.is_none());
     let mut keys = leaves.map(|table| key_names(table));
     let key = keys.next()??;

@@ -321,8 +321,21 @@ async fn an_update_that_changes_nothing_calls_its_triggers() {
 
 #[tokio::test]
 async fn a_deferrable_key_is_checked_at_the_commit() {
-    let mut f = Following::new().await;
-    run(&mut f.client, "ALTER TABLE t ADD v int UNIQUE DEFERRABLE").await;
+    swap_and_duplicate(&["CREATE TABLE t (id int PRIMARY KEY, v int UNIQUE DEFERRABLE)"]).await;
+}
+
+#[tokio::test]
+async fn a_partition_s_own_deferrable_key_is_checked_at_the_commit() {
+    swap_and_duplicate(&[
+        "CREATE TABLE t (id int PRIMARY KEY, v int) PARTITION BY RANGE (id)",
+        "CREATE TABLE rest PARTITION OF t (UNIQUE (v) DEFERRABLE) DEFAULT",
+    ])
+    .await;
+}
+
+/// Asserts that a publisher's transaction may swap two values of `v`, but not leave a duplicate.
+async fn swap_and_duplicate(tables: &[&str]) {
+    let mut f = Following::of(tables).await;
     run(&mut f.client, "INSERT INTO t VALUES (1, 1), (2, 2)").await;
     let columns = ["id", "v"].map(|name| Column { name: name.into(), is_key: name == "id" }).into();
     let remote = Remote { id: 1, schema: "public".into(), name: "t".into(), columns, is_known_by_all: false };
