@@ -298,10 +298,14 @@ impl<'h, 'b> Run<'h, 'b> {
 
     pub(super) async fn open(&mut self, cursor: &Target, what: &Opened, scrolls: bool) -> Result<()> {
         let place = self.frame.place(cursor)?;
-        // As in `open_for_loop`, a name that the program has not chosen must not clash with a loop's.
+        // As in `open_for_loop`, a name that the program has not chosen must not clash with a loop's or the session's.
         let name = self.wanted_name(place, &cursor.path.join(".")).filter(|name| {
-            self.held_name(place).is_some()
-                || self.host.statement().deferred.tracker(|tracker| tracker.place_of_loop(name).is_none())
+            let stmt = self.host.statement();
+            let is_free = || {
+                stmt.deferred.tracker(|tracker| tracker.place_of_loop(name).is_none())
+                    && stmt.session.cursor_place(name).is_none()
+            };
+            self.held_name(place).is_some() || is_free()
         });
         let name = name.unwrap_or_else(|| self.cursors(Cursors::unique_name));
         if self.is_open(&name) {
