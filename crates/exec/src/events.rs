@@ -200,9 +200,10 @@ impl Statement {
                 Event::Orphans(orphans) => Box::pin(orphans.follow(self)).await?,
             }
         }
-        // A statement of a function may run in the middle of another, whose rows are not all written.
-        if self.depth == 0 && !self.deferred.is_empty() {
-            Box::pin(self.look_at_suspects(false)).await?;
+        // A statement of a function may run in the middle of another, whose rows are not all written. So it
+        // checks only its own.
+        if !self.deferred.is_empty() {
+            Box::pin(self.look_at_suspects(false, self.depth)).await?;
         }
         Ok(())
     }

@@ -328,7 +328,8 @@ impl Exclusion {
                 );
             }
         }
-        stmt.deferred.suspect((table.id, self.oid, self.excluded.timing()), suspects, &stmt.memory)
+        let of = (table.id, self.oid, self.excluded.timing(), stmt.depth);
+        stmt.deferred.suspect(of, suspects, &stmt.memory)
     }
 
     /// Looks at all rows, whose entries are there.
@@ -429,9 +430,9 @@ impl Exclusion {
 
 impl Statement {
     /// Refuses the noted entries that are still there and still in conflict, of constraints that are not deferred; `is_end`: of
-    /// all.
-    pub(crate) async fn look_at_suspects(&self, is_end: bool) -> Result<()> {
-        while let Some(((table, oid, _), suspects)) = self.deferred.next_suspects(is_end) {
+    /// all. The entries of statements that are less deep than `least_depth` stay noted.
+    pub(crate) async fn look_at_suspects(&self, is_end: bool, least_depth: u32) -> Result<()> {
+        while let Some(((table, oid, ..), suspects)) = self.deferred.next_suspects(is_end, least_depth) {
             // The table or the constraint may be gone by now.
             let Some(table) = self.catalog.table(table) else { continue };
             let successor = all_entries(&self.catalog, table, Occasion::Written)?;

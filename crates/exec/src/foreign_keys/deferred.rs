@@ -112,8 +112,9 @@ struct State {
     statistics: Vec<(TableId, Arc<Stated>)>,
 }
 
-/// A deferrable constraint that an index keeps: its table, its oid, and when it is checked.
-type Exclusive = (TableId, u32, Timing);
+/// A deferrable constraint that an index keeps: its table, its oid, and when it is checked. Last comes the depth of the
+/// statements that have written the entries.
+type Exclusive = (TableId, u32, Timing, u32);
 
 /// Entries of such an index with their values, in the portions in which they were written. Marks share the portions.
 type Suspects = Vec<Arc<[(Key, Vec<Datum>)]>>;
@@ -234,13 +235,12 @@ impl Deferred {
         memory.check(all.iter().map(|(.., bytes)| bytes).sum())
     }
 
-    /// Takes the entries of a constraint that is due.
-    pub(crate) fn next_suspects(&self, is_end: bool) -> Option<(Exclusive, Suspects)> {
+    /// Takes the entries of a constraint that is due, if they were written at `least_depth` or deeper.
+    pub(crate) fn next_suspects(&self, is_end: bool, least_depth: u32) -> Option<(Exclusive, Suspects)> {
         let mut state = self.0.state.lock();
-        let at = state
-            .suspects
-            .iter()
-            .position(|((_, oid, timing), ..)| is_end || !state.waits((*oid, *timing)))?;
+        let at = state.suspects.iter().position(|((_, oid, timing, depth), ..)| {
+            *depth >= least_depth && (is_end || !state.waits((*oid, *timing)))
+        })?;
         let (of, suspects, _) = Arc::make_mut(&mut state).suspects.remove(at);
         Some((of, suspects))
     }
@@ -490,7 +490,8 @@ impl Deferred {
         let now = self.0.state.lock().clone();
         let calls: BTreeSet<_> = then.calls.iter().map(|(fired, _)| Arc::as_ptr(fired)).collect();
         let suspects = |state: &State| -> BTreeSet<_> {
-            let waiting = state.suspects.iter().filter(|((_, oid, timing), ..)| now.waits((*oid, *timing)));
+            let waiting =
+                state.suspects.iter().filter(|((_, oid, timing, _), ..)| now.waits((*oid, *timing)));
             waiting.flat_map(|(_, portions, _)| portions).map(|portion| portion.as_ptr()).collect()
         };
         now.calls.iter().any(|(fired, _)| !calls.contains(&Arc::as_ptr(fired)))
@@ -560,7 +561,7 @@ impl Statement {
             fired.follow(self).await?;
             self.settle().await?;
         }
-        self.look_at_suspects(is_end).await?;
+        self.look_at_suspects(is_end, 0).await?;
         let state = self.deferred.mark().0;
         for (of, keys) in &state.keys {
             let (table, oid, cause) = *of;
