@@ -96,7 +96,7 @@ impl<'a> Constraints<'a> {
 
 /// Adds the row to an error as PostgreSQL shows it, as far as the role may read it: `(1, null, abc)`, or `(a, c) = (1, abc)`.
 fn with_row(error: SqlError, stmt: &Statement, table: &TableDesc, row: &[Datum]) -> SqlError {
-    const LONGEST: usize = 64;
+    const BYTES_MAX: usize = 64;
     let all: Vec<usize> = (0..table.columns.len()).filter(|at| !table.columns[*at].hidden).collect();
     let is_whole = stmt.may_show(table, all.iter().copied());
     let shown: Vec<usize> = all.into_iter().filter(|at| is_whole || stmt.may_show(table, [*at])).collect();
@@ -108,10 +108,10 @@ fn with_row(error: SqlError, stmt: &Statement, table: &TableDesc, row: &[Datum])
             return "null".to_owned();
         }
         let text = to_text(&stmt.eval, &row[*at], &table.columns[*at].ty);
-        match text.char_indices().nth(LONGEST) {
-            Some((end, _)) => format!("{}...", &text[..end]),
-            None => text,
+        if text.len() <= BYTES_MAX {
+            return text;
         }
+        format!("{}...", &text[..text.floor_char_boundary(BYTES_MAX)])
     };
     let values = shown.iter().map(value).collect::<Vec<_>>().join(", ");
     let names: Vec<&str> = shown.iter().map(|at| table.columns[*at].name.as_str()).collect();
