@@ -76,6 +76,9 @@ impl Records {
 
     /// Adds bytes; forgets the records that were taken.
     pub(super) fn feed(&mut self, data: &[u8]) {
+        if self.is_ended {
+            return;
+        }
         self.buffer.drain(..self.start);
         self.scanned -= self.start;
         self.start = 0;
@@ -513,6 +516,17 @@ mod tests {
     fn since_18_the_end_mark_is_data_in_csv() {
         let strict = CopyFormat { has_strict_end: true, ..format(CopyKind::Csv) };
         assert_eq!(records(&strict, "a\n\\.\nb\n", 1), expect(&[&[Some("a")], &[Some("\\.")], &[Some("b")]]));
+    }
+
+    #[test]
+    fn data_behind_the_end_mark_is_not_kept() {
+        let mut records = Records::new(&format(CopyKind::Text));
+        records.feed(b"\\.\n");
+        assert_eq!(records.next(false).unwrap(), None);
+        let held = records.buffer.len();
+        records.feed(b"more\n");
+        assert_eq!(records.next(true).unwrap(), None);
+        assert_eq!(records.buffer.len(), held);
     }
 
     #[test]
