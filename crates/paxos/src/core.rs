@@ -59,7 +59,9 @@ pub(crate) struct Core {
     pub(crate) holds_data: bool,
     /// Nodes that an operator has declared permanently lost. Empty except during a recovery.
     pub(crate) lost: Vec<NodeId>,
-    /// The end of this replica's latest lease, under any ballot.
+    /// The end of this replica's latest lease, under any ballot. A restart may forget it (I-5): each lease ends at most
+    /// `lease` after a reading that its leader took before the restart. The voter abstains until that is certainly past,
+    /// and [`Core::must_wait`] lets no campaign begin sooner, not even after a hand-over.
     pub(crate) own_lease_end: Timestamp,
     /// See [`Input::GiveWay`](crate::Input::GiveWay).
     pub(crate) gives_way: bool,
