@@ -236,7 +236,7 @@ pub trait Kv: Send + Sync {
 /// Wait times of a read-write transaction, for statistics.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Waits {
-    /// Time in locking reads: round trips to the leaders, and waits for lock holders.
+    /// Round trips of locking reads, and the waits of those and of a commit for lock holders.
     pub locks: Duration,
     /// Commit wait that remained after replication.
     pub commit: Duration,

@@ -16,13 +16,14 @@
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::time::Duration;
 
 use futures::future::{join_all, try_join_all};
 use futures::stream::{self, StreamExt, TryStreamExt};
 use meridian_kv_api::{KvError, RetryReason, WriteBuffer, write_bytes};
 use meridian_shard::{
-    LockMode, ReadMode, ReadOp, ReadResult, ReadSet, Registration, Request, Response, ShardError, TxnRef,
-    WaitPolicy, Write,
+    AbortReason, LockMode, ReadMode, ReadOp, ReadResult, ReadSet, Registration, Request, Response,
+    ShardError, TxnRef, WaitPolicy, Write,
 };
 use meridian_types::{Gate, Key, Timestamp, TxnId};
 
@@ -340,7 +341,10 @@ impl Core {
                 reads: part.reads.clone(),
             };
             let mut tries = Tries::with(wait_limits);
-            match self.ask_to_log(&part.shard, &mut tries, Resend::IfRefused, &make).await {
+            let asked = tokio::time::Instant::now();
+            let answer = self.ask_to_log(&part.shard, &mut tries, Resend::IfRefused, &make).await;
+            wait_limits.note_blocked(self.blocked_time(&part.shard, asked.elapsed(), &answer));
+            match answer {
                 Err(Failure::Refused(ShardError::Unproven)) => {
                     self.compare_reads(id, part, WaitPolicy::Wait, wait_limits).await?
                 }
@@ -352,6 +356,21 @@ impl Core {
         }
         let key = part.key.as_ref().expect("a shard that commits alone was written");
         self.committed(sent, &part.shard, key, answer).await
+    }
+
+    /// How long a `Commit` has waited for other transactions. A refusal is not replicated, so all but its way is a wait.
+    fn blocked_time(&self, shard: &Shard, took: Duration, answer: &Result<Response, Failure>) -> Duration {
+        match answer {
+            Ok(Response::Committed { blocked, .. }) => (*blocked).into(),
+            Err(Failure::Refused(
+                ShardError::LockTimeout
+                | ShardError::Aborted { reason: AbortReason::Wounded { .. } | AbortReason::Changed },
+            )) => {
+                let way = shard.leader().and_then(|leader| self.client.round_trip(leader));
+                took.saturating_sub(way.unwrap_or_default())
+            }
+            _ => Duration::ZERO,
+        }
     }
 
     /// Locks and validates the read set after the leader answered `Unproven`.

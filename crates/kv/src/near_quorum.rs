@@ -74,7 +74,7 @@ impl Core {
             // Commit wait. The leader has not applied the entry yet, but its reads wait for it.
             let waited = self.now().map_or(Duration::ZERO, |now| window.prepare_ts.since(now.earliest()));
             self.wait_past(window.prepare_ts).await;
-            Some(Response::Committed { commit_ts: window.prepare_ts, waited })
+            Some(Response::Committed { commit_ts: window.prepare_ts, waited, blocked: Duration::ZERO })
         });
         tokio::select! {
             biased;

@@ -72,6 +72,14 @@ impl WaitLimits {
         }
     }
 
+    /// Records a commit's wait for the locks of other transactions.
+    pub(crate) fn note_blocked(&self, time: Duration) {
+        if let Some(txn) = self.commit.as_ref().filter(|_| !time.is_zero()) {
+            txn.waited.note_locks(time);
+            meridian_kv_api::trips::note_blocked(time);
+        }
+    }
+
     /// Resolves when the commit is cancelled. Never resolves outside a commit.
     pub(crate) async fn stopped(&self) {
         match &self.commit {

@@ -19,7 +19,7 @@ fn add(sum: &AtomicU64, time: Duration) {
 }
 
 impl Waited {
-    /// Adds the duration of a locking read.
+    /// Adds the duration of a locking read, or a commit's wait for locks.
     pub(crate) fn note_locks(&self, time: Duration) {
         add(&self.locks, time);
     }

@@ -102,6 +102,7 @@ impl Replica {
         let answer = leader.locks.acquire(Ticket(id.0), txn, needs, discipline, &mut events);
         match answer {
             Acquired::Waiting => {
+                leader.begin_block(&work, cx.now.mono);
                 leader.lock_waits.insert(Ticket(id.0), work);
                 self.on_lock_events(events, cx);
             }
@@ -213,7 +214,7 @@ impl Replica {
             None => return Ok(false),
             Some(Outcome::Aborted) if is_late => return Ok(false),
             Some(Outcome::Committed(commit_ts)) if awaited == Await::Commit => {
-                cx.reply(id, Ok(Response::Committed { commit_ts, waited: Duration::ZERO }));
+                cx.reply(id, Ok(Response::committed(commit_ts)));
             }
             Some(outcome) => cx.reply(id, Err(ShardError::AlreadyDecided { outcome })),
         }
@@ -376,7 +377,7 @@ impl Replica {
             // Nothing to log. The locks kept its reads valid up to the newest applied commit.
             let commit_ts = self.state.shown;
             self.drop_txn(txn.id, cx);
-            return cx.reply(id, Ok(Response::Committed { commit_ts, waited: Duration::ZERO }));
+            return cx.reply(id, Ok(Response::committed(commit_ts)));
         }
         match self.prove(&reads) {
             Proof::Holds => {}
@@ -388,6 +389,7 @@ impl Replica {
         }
         match self.assign(self.done_at(&txn.id, since, cx.now), max_ts, cx) {
             Ok(s) => {
+                self.leader_mut().end_block(&txn.id, cx.now.mono);
                 let events = self.pin(txn.id, Phase::Deciding);
                 let spans = self.staged_spans(&txn.id);
                 self.note_written(s, &writes, &spans);
@@ -606,8 +608,9 @@ impl Replica {
         }
         let waited = self.state.waited;
         let leader = self.leader_mut();
+        let blocked = leader.txns.get(&txn).map_or(Duration::ZERO, |state| state.blocked);
         for id in leader.take_awaits(&txn, |what| what == Await::Commit) {
-            cx.reply(id, Ok(Response::Committed { commit_ts: s, waited }));
+            cx.reply(id, Ok(Response::Committed { commit_ts: s, waited, blocked }));
         }
         let outcome = Outcome::Committed(s);
         for id in leader.take_awaits(&txn, |what| what == Await::Outcome) {

@@ -359,6 +359,7 @@ impl Replica {
         if leader.behind_loads.len() >= max {
             return cx.reply(id, Err(ShardError::Overloaded));
         }
+        leader.begin_block(&work, cx.now.mono);
         leader.behind_loads.push(Blocked { owner: load, id, work, hidden: Some(keys) });
     }
 }

@@ -294,6 +294,7 @@ impl Replica {
     /// Queues or refuses work that conflicts with the hold of `owner`.
     pub(crate) fn meet_hold(&mut self, owner: TxnId, id: RequestId, work: Work, cx: &mut Step<'_>) {
         let is_full = self.leader_mut().behind_loads.len() >= self.config.waiters_max;
+        self.leader_mut().begin_block(&work, cx.now.mono);
         match work {
             // A file claims a whole span. Its gateway then sends chunks, which wait only for their own keys.
             Work::Read { wait: WaitPolicy::NoWait, .. } | Work::File { .. } => {

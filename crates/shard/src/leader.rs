@@ -16,7 +16,7 @@
 use std::collections::BTreeMap;
 
 use meridian_locks::{LockTable, Ticket};
-use meridian_types::{Ballot, Key, NodeId, Slot, Span, Timestamp, TxnId};
+use meridian_types::{Ballot, Duration, Key, NodeId, Slot, Span, Timestamp, TxnId};
 use smallvec::SmallVec;
 
 use crate::deferred::Deferred;
@@ -56,6 +56,10 @@ pub(crate) struct Txn {
     pub(crate) has_reads: bool,
     /// `TT.now().latest` when it got its last lock.
     pub(crate) locked_at: Timestamp,
+    /// When its `Commit` began to wait for another transaction, by the monotonic clock.
+    pub(crate) blocked_since: Option<Timestamp>,
+    /// The time from then until the commit was proposed.
+    pub(crate) blocked: Duration,
     /// Chunks staged and applied.
     pub(crate) staged: u32,
     /// A chunk was proposed: dropping the transaction must be logged.
@@ -253,7 +257,7 @@ impl InFlight {
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Timer {
     pub(crate) due: Timestamp,
-    pub(crate) pause: meridian_types::Duration,
+    pub(crate) pause: Duration,
 }
 
 #[derive(Debug)]
@@ -346,7 +350,7 @@ pub(crate) struct Leader {
     pub(crate) recovery: BTreeMap<TxnId, Timer>,
     pub(crate) quieting: Option<Quieting>,
     /// How long it may hold new transactions back.
-    pub(crate) hold: meridian_types::Duration,
+    pub(crate) hold: Duration,
     pub(crate) roll_call: Option<RollCall>,
     pub(crate) splitting: Option<Splitting>,
     pub(crate) merging: Option<Merging>,
@@ -468,6 +472,8 @@ impl Leader {
             phase,
             has_reads: false,
             locked_at: Timestamp::ZERO,
+            blocked_since: None,
+            blocked: Duration::ZERO,
             staged: 0,
             may_have_staged: false,
             after: Slot::ZERO,
@@ -479,6 +485,21 @@ impl Leader {
         let previous = self.txns.insert(txn, fresh);
         assert!(previous.is_none(), "transaction {txn} is registered twice");
         self.txns.get_mut(&txn).expect("it was just inserted")
+    }
+
+    /// Starts timing the wait of a commit. A locking read needs none of this, since its answer follows its wait at once.
+    pub(crate) fn begin_block(&mut self, work: &Work, mono: Timestamp) {
+        if let Work::Commit { txn, .. } = work
+            && let Some(state) = self.txns.get_mut(&txn.id)
+        {
+            state.blocked_since = state.blocked_since.or(Some(mono));
+        }
+    }
+
+    pub(crate) fn end_block(&mut self, txn: &TxnId, mono: Timestamp) {
+        if let Some(state) = self.txns.get_mut(txn) {
+            state.blocked = state.blocked_since.map_or(Duration::ZERO, |since| mono.since(since));
+        }
     }
 
     pub(crate) fn wait_for(&mut self, txn: TxnId, id: RequestId, what: Await) {

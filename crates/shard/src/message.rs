@@ -503,6 +503,8 @@ pub enum Response {
         commit_ts: Timestamp,
         /// How much of the commit wait was left when a quorum had the commit.
         waited: Duration,
+        /// How long a `Commit` has waited for the locks of other transactions.
+        blocked: Duration,
     },
     /// To `Prepare` and `VoteClosed`, and to `QueryOutcome` where the transaction is prepared.
     Voted(Vote),
@@ -553,4 +555,11 @@ pub enum Response {
     Done,
     /// The node has dropped a tied read, because its twin has started.
     Yielded,
+}
+
+impl Response {
+    /// The answer to a commit that had nothing to wait for.
+    pub(crate) fn committed(commit_ts: Timestamp) -> Response {
+        Response::Committed { commit_ts, waited: Duration::ZERO, blocked: Duration::ZERO }
+    }
 }

@@ -16,7 +16,7 @@ pub struct Spread {
     pub shards_written: u64,
     /// The further shards that have voted in commits, because rows were locked or checked there.
     pub shards_voting: u64,
-    /// The time that locking reads have waited for other transactions.
+    /// The time that locking reads and commits in one shard have waited for other transactions.
     pub blocked: Duration,
 }
 

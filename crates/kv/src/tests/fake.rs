@@ -568,7 +568,7 @@ impl State {
         let commit_ts = clock.tick().max(low).max(self.floor.next());
         self.outcomes.insert(id, Outcome::Committed(commit_ts));
         self.apply(writes, commit_ts);
-        Ok(Response::Committed { commit_ts, waited: Duration::ZERO })
+        Ok(Response::Committed { commit_ts, waited: Duration::ZERO, blocked: Duration::ZERO })
     }
 
     /// When the newest version came of what is read.

@@ -452,7 +452,7 @@ impl TryFrom<proto::Request> for Request {
 impl From<Response> for proto::Response {
     fn from(response: Response) -> Self {
         use r::Kind as K;
-        let mut waited_ns = 0;
+        let (mut waited_ns, mut blocked_ns) = (0, 0);
         let kind = match response {
             Response::Read { results, read_ts, registration, was_queued } => K::Read(r::Read {
                 was_queued,
@@ -465,8 +465,8 @@ impl From<Response> for proto::Response {
                 registration: Some(registration.into()),
                 mark: mark.as_nanos(),
             }),
-            Response::Committed { commit_ts, waited } => {
-                waited_ns = waited.as_nanos();
+            Response::Committed { commit_ts, waited, blocked } => {
+                (waited_ns, blocked_ns) = (waited.as_nanos(), blocked.as_nanos());
                 K::Committed(commit_ts.as_nanos())
             }
             Response::Voted(vote) => K::Voted(vote.into()),
@@ -504,7 +504,7 @@ impl From<Response> for proto::Response {
             Response::Yielded => K::Yielded(proto::Empty {}),
             Response::Done => K::Done(proto::Empty {}),
         };
-        proto::Response { kind: Some(kind), waited_ns }
+        proto::Response { kind: Some(kind), waited_ns, blocked_ns }
     }
 }
 
@@ -513,6 +513,7 @@ impl TryFrom<proto::Response> for Response {
     fn try_from(response: proto::Response) -> Result<Self, WireError> {
         use r::Kind as K;
         let waited = Duration::from_nanos(response.waited_ns);
+        let blocked = Duration::from_nanos(response.blocked_ns);
         Ok(match need(response.kind, "response.kind")? {
             K::Read(m) => Response::Read {
                 was_queued: m.was_queued,
@@ -525,7 +526,7 @@ impl TryFrom<proto::Response> for Response {
                 registration: need(m.registration, "mark_opened.registration")?.try_into()?,
                 mark: ts(m.mark),
             },
-            K::Committed(at) => Response::Committed { commit_ts: ts(at), waited },
+            K::Committed(at) => Response::Committed { commit_ts: ts(at), waited, blocked },
             K::Voted(vote) => Response::Voted(vote.into()),
             K::Proposed(m) => Response::Proposed {
                 accepts: need(m.accepts, "proposed.accepts")?.try_into()?,

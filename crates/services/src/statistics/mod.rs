@@ -170,7 +170,9 @@ impl Shape {
 
     /// A commit that took so long has waited so.
     pub fn note_commit(&self, took: Duration, waits: Waits) {
-        self.spend(Part::Replication, took.saturating_sub(waits.commit));
+        let locks = waits.locks.min(took);
+        self.spend(Part::Locks, locks);
+        self.spend(Part::Replication, took.saturating_sub(locks + waits.commit));
         self.spend(Part::CommitWait, waits.commit);
         self.spend(Part::HiddenWait, waits.hidden);
     }

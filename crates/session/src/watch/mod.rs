@@ -131,7 +131,9 @@ impl StatementClock {
 
     pub(crate) fn watch_commit(&mut self, took: Duration, waits: Waits) {
         let Some(watch) = self.watch.get_mut() else { return };
-        watch.spent.replication += took.saturating_sub(waits.commit);
+        let locks = waits.locks.min(took);
+        watch.spent.locks += locks;
+        watch.spent.replication += took.saturating_sub(locks + waits.commit);
         watch.spent.commit_wait += waits.commit;
         if let Some(span) = watch.stage("commit", took) {
             let span = span.number("meridian.commit_wait_us", micros(waits.commit));

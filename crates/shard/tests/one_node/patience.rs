@@ -109,3 +109,16 @@ fn a_drain_shortens_the_wait() {
     shard.pass(Duration::from_millis(250));
     assert_eq!(shard.answer(split), Err(ShardError::WouldBlock));
 }
+
+#[test]
+fn a_commit_says_how_long_it_has_waited_for_a_lock() {
+    let mut shard = Shard::new();
+    let (holder, _) = shard.reads(1, "a");
+    let behind = shard.ask(commit_of(blind(2), vec![put("a", "2")]));
+    shard.pass(Duration::from_millis(500));
+    let first = shard.call(commit_of(holder, vec![put("a", "1")]));
+    assert!(matches!(first, Ok(Response::Committed { blocked: Duration::ZERO, .. })), "{first:?}");
+    shard.pass(Duration::from_millis(20));
+    let Ok(Response::Committed { blocked, .. }) = shard.answer(behind) else { panic!("not committed") };
+    assert!((Duration::from_millis(500)..Duration::from_millis(520)).contains(&blocked), "{blocked:?}");
+}
