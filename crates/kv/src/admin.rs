@@ -150,6 +150,11 @@ pub trait NodeAdmin: Send + Sync {
     /// Whether the node may be given leadership: it can bound its clock, its disk works, and it is not being drained.
     async fn may_lead(&self, node: NodeId) -> Result<bool, KvError>;
 
+    /// Whether the node answers that it has just restarted, and so grants no lease yet.
+    async fn is_settling(&self, _node: NodeId) -> bool {
+        false
+    }
+
     /// Returns when the node's plans and commits heed the news.
     async fn publish_catalog(&self, node: NodeId, news: CatalogNews) -> Result<(), KvError>;
 }
@@ -404,6 +409,7 @@ impl ClusterAdmin {
     /// Hands the leadership of a shard to one of its voters that answers.
     pub fn transfer(&self, group: u64, node: NodeId, urgency: Urgency) -> BoxFuture<'_, Result<(), KvError>> {
         Box::pin(async move {
+            self.await_settled(node).await?;
             let shard = self.shard_of(group).await?;
             if shard.voters().all(|voter| voter != node) {
                 return Err(KvError::Unavailable {

@@ -18,6 +18,7 @@ use meridian_types::{GroupId, NodeId};
 
 use crate::admin::{ClusterAdmin, newest};
 use crate::call::{Failure, Resend, Tries, unexpected};
+use crate::limits::PROBE_TIMEOUT;
 use crate::rescue::VOTERS;
 use crate::router::Shard;
 use crate::shard_update::ShardUpdate;
@@ -27,6 +28,9 @@ use crate::urgency::Urgency;
 pub(crate) const CATCH_UP_WITHIN: Duration = Duration::from_secs(3_600);
 /// While a change waits, its shard is asked this often whether it has a leader.
 const PROBE_EVERY: Duration = Duration::from_secs(5);
+/// A hand-over looks so often at a node that has just restarted. Together the pauses outlast one restart's abstention.
+const SETTLING_LOOKS: u32 = 40;
+const SETTLING_PAUSE: Duration = Duration::from_millis(250);
 
 pub(crate) fn refuse<T>(detail: String) -> Result<T, KvError> {
     Err(KvError::Unavailable { detail })
@@ -200,6 +204,17 @@ impl ClusterAdmin {
     /// True if a node answers now. The gateway's own belief lags, and lacks the nodes that it has not talked to.
     pub(crate) async fn answers(&self, node: NodeId) -> bool {
         node == self.gateway.core.node || self.nodes.answers(node).await == Ok(true)
+    }
+
+    /// Waits until a restarted node votes again. A hand-over to it would leave the shard without a leader until then.
+    pub(crate) async fn await_settled(&self, node: NodeId) -> Result<(), KvError> {
+        for _ in 0..SETTLING_LOOKS {
+            if tokio::time::timeout(PROBE_TIMEOUT, self.nodes.is_settling(node)).await != Ok(true) {
+                return Ok(());
+            }
+            tokio::time::sleep(SETTLING_PAUSE).await;
+        }
+        Err(KvError::Unavailable { detail: format!("node {node} is still starting") })
     }
 
     /// Refuses a change of votes after which no majority would answer. The old members would log it, and the shard could

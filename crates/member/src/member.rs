@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use futures::future::{BoxFuture, join_all};
+use futures::future::{BoxFuture, join, join_all};
 use meridian_catalog::{CatalogCache, Licence, Reinstate};
 use meridian_keys::SystemKey;
 use meridian_kv::{
@@ -15,17 +15,19 @@ use meridian_kv_api::{CopyHost, KvError};
 use meridian_loops::spawn_permanent;
 use meridian_node::{Driver, Horizons, Node, NodeClock, NodeConfig, NodeOptions, RecoveryHandler};
 use meridian_rpc::ShardClient;
-use meridian_rpc::admin::{BootstrapRequest, CatalogNews, NodeAddress};
+use meridian_rpc::admin::{BootstrapRequest, CatalogNews, NO_REPLICAS, NodeAddress, NodeStatus};
 use meridian_rpc::peer::Transport;
 use meridian_session::{ClusterSettings, ServerSettings, SessionFactory, TemporaryFiles};
 use meridian_shard::Recovery;
 use meridian_site::{Site, SiteConfig};
-use meridian_storage::{Engine, Room, StorageError};
+use meridian_storage::{Engine, StorageError};
 use meridian_types::{ClusterVersion, Duration, GroupId, NodeId, TtInterval};
 use tokio::runtime::Handle;
+use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use crate::copies::Copies;
+use crate::health::{SETTLED_AFTER_NS, awaits_successor};
 use crate::leaders::Leading;
 use crate::placement::Placing;
 use crate::roles::Host;
@@ -43,6 +45,8 @@ const HAND_OFF_PAUSE: Duration = Duration::from_millis(250);
 
 /// A drain waits so long to hear which nodes may lead.
 const WILLING_WITHIN: Duration = Duration::from_millis(500);
+/// It asks again after so long while it waits for a node that has just restarted.
+const SETTLING_PAUSE: Duration = Duration::from_millis(250);
 
 /// A node that stops waits so long for the system shard.
 const SIGN_OFF_WITHIN: Duration = Duration::from_millis(750);
@@ -135,6 +139,7 @@ pub struct Member {
     shift: Duration,
     /// Leadership was given away, and is not to come back.
     drained: AtomicBool,
+    pub(crate) started: Instant,
 }
 
 /// TrueTime of the node, for its gateway.
@@ -272,6 +277,7 @@ impl Member {
             shift: meridian_node::shift::made(&*config.log)?,
             log: config.log,
             drained: AtomicBool::new(false),
+            started: Instant::now(),
         })
     }
 
@@ -603,13 +609,11 @@ impl Member {
         self.drained.load(Ordering::Acquire)
     }
 
-    /// Whether it may be given leadership.
-    pub fn may_lead(&self) -> bool {
-        let is_well = !self.node.is_disk_failed()
-            && self.node.space().room == Room::Ample
-            && !self.node.disk_health().is_unfit
-            && !self.node.links_status().is_unfit;
-        !self.is_drained() && is_well && self.node.clock().now().tt.is_some()
+    /// This node's status without its replicas and sessions.
+    pub fn brief_status(&self) -> NodeStatus {
+        let mut status = NodeStatus { node: self.me.clone(), ..NodeStatus::default() };
+        self.describe(&mut status, &NO_REPLICAS);
+        status
     }
 
     /// True once one operation of the disk has hung for `disks.exit_after`, while other nodes can do without this one.
@@ -646,12 +650,34 @@ impl Member {
     /// Makes this node unready, and returns the nodes that may lead in its place.
     async fn begin_drain(&self) -> BTreeSet<NodeId> {
         self.fail_readiness();
-        let ask = |node| async move {
-            let answer = tokio::time::timeout(WILLING_WITHIN.into(), self.nodes.may_lead(node)).await;
-            matches!(answer, Ok(Ok(true))).then_some(node)
+        self.successors().await
+    }
+
+    /// The nodes that may lead. Waits while a shard that is led here has none of them, but a voter that soon may.
+    pub fn successors(&self) -> BoxFuture<'_, BTreeSet<NodeId>> {
+        let ask = move |node: NodeId| async move {
+            let asked = join(self.nodes.may_lead(node), self.nodes.is_settling(node));
+            let (may_lead, is_settling) = tokio::time::timeout(WILLING_WITHIN.into(), asked).await.ok()?;
+            Some((node, may_lead == Ok(true), is_settling))
         };
-        let mut peers = self.node.known_nodes();
-        peers.retain(|node| *node != self.me.node && self.node.is_live(*node));
-        join_all(peers.into_iter().map(ask)).await.into_iter().flatten().collect()
+        Box::pin(async move {
+            let deadline = Instant::now() + std::time::Duration::from_nanos(SETTLED_AFTER_NS);
+            loop {
+                let mut peers = self.node.known_nodes();
+                peers.retain(|node| *node != self.me.node && self.node.is_live(*node));
+                let answers = join_all(peers.into_iter().map(ask)).await;
+                let (mut willing, mut settling) = (BTreeSet::new(), BTreeSet::new());
+                for (node, may_lead, is_settling) in answers.into_iter().flatten() {
+                    willing.extend(may_lead.then_some(node));
+                    settling.extend(is_settling.then_some(node));
+                }
+                let awaits =
+                    !settling.is_empty() && awaits_successor(&self.node.status(), &willing, &settling);
+                if !awaits || Instant::now() >= deadline {
+                    return willing;
+                }
+                tokio::time::sleep(SETTLING_PAUSE.into()).await;
+            }
+        })
     }
 }

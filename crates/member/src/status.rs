@@ -21,6 +21,7 @@ impl Member {
         status.autonomy = self.autonomy.describe();
         status.transactions = gateway.local_transactions(usize::MAX).len() as u64;
         status.page_bytes = node.page_bytes() as u64;
+        status.uptime_ns = u64::try_from(self.started.elapsed().as_nanos()).unwrap_or(u64::MAX);
         status.draining = self.is_drained();
         status.survey_round = node.survey_round();
         status.disk_failed = node.is_disk_failed();

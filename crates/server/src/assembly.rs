@@ -152,6 +152,8 @@ impl Member {
         };
         let led = || self.store.node.led_groups().len();
         let stalled = async {
+            // The wait for a successor that has just restarted is no stall.
+            self.store.successors().await;
             // Nodes that stop together pass shards back and forth, so only a new low is progress.
             let (mut least, mut since) = (led(), Instant::now());
             while since.elapsed() < HAND_OVER_PATIENCE {
@@ -288,7 +290,6 @@ pub(crate) async fn start(parts: Parts, membership: Membership) -> Result<Member
         rules: pg.rules(),
         cancels: drain.clients.clone(),
         sessions: served.clone(),
-        started: Instant::now(),
     };
     crate::watchdog::watch_disk(Arc::downgrade(&store))
         .map_err(|error| ServerError::Bootstrap { detail: format!("no thread watches the disk: {error}") })?;
@@ -400,7 +401,6 @@ struct RunningMember {
     cancels: Arc<CancelRegistry>,
     /// Once SQL is served.
     sessions: Arc<OnceLock<SessionFactory>>,
-    started: Instant,
 }
 
 #[async_trait]
@@ -411,7 +411,6 @@ impl Running for RunningMember {
         status.sessions = (self.open_sessions)() as u64;
         status.counters.extend(self.rules.counters().map(|(name, count)| (name.to_owned(), count)));
         status.gauges.extend(self.rules.gauges().map(|(name, value)| (name.to_owned(), value)));
-        status.uptime_ns = u64::try_from(self.started.elapsed().as_nanos()).unwrap_or(u64::MAX);
         if let Some(sessions) = self.sessions.get() {
             status.counters.extend(sessions.services().counters());
             let background = meridian_session::Background::of(sessions.services());

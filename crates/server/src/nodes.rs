@@ -9,9 +9,8 @@ use meridian_kv_api::{
     ClockInfo, ClockSourceInfo, Cuts, EpsilonInfo, FragmentPage, FragmentRequest, KvError, NodeInfo,
     SessionStatus, Signal, Usage,
 };
-use meridian_member::health::{Seen, has_just_restarted};
+use meridian_member::health::{Seen, is_fit_to_lead, is_settling, is_well};
 use meridian_rpc::admin::{AdminError, CatalogNews, NO_REPLICAS, NodeAddress, NodeStatus};
-use meridian_shard::beats::Room;
 use meridian_shard::{LockStatus, ReplicaStatus};
 use meridian_types::{NodeId, Span, TxnId};
 use parking_lot::Mutex;
@@ -59,16 +58,6 @@ impl PeerNodes {
             .peer(node)
             .ok_or_else(|| KvError::Unavailable { detail: format!("there is no node {node}") })
     }
-}
-
-/// True if a node's disk and links allow it to take replicas and leadership.
-fn is_well(status: &meridian_rpc::admin::NodeStatus) -> bool {
-    !status.disk_failed && !status.disk.is_unfit && status.disk.room == Room::Ample && !status.links.is_unfit
-}
-
-/// A hand-over to any other node may leave a shard without a leader for a lease length.
-fn is_fit_to_lead(status: &NodeStatus) -> bool {
-    !status.draining && is_well(status) && status.clock.interval.is_some() && !has_just_restarted(status)
 }
 
 /// A status that comes in time, and not from another node at the same address.
@@ -215,28 +204,12 @@ impl NodeAdmin for PeerNodes {
         Ok(is_fit_to_lead(&status))
     }
 
+    async fn is_settling(&self, node: NodeId) -> bool {
+        let Ok(peer) = self.peer(node) else { return false };
+        peer.node_status(NO_REPLICAS).await.is_ok_and(|status| is_settling(&status))
+    }
+
     async fn publish_catalog(&self, node: NodeId, news: CatalogNews) -> Result<(), KvError> {
         self.peer(node)?.publish_catalog(news).await.map_err(unavailable)
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use meridian_member::health::SETTLED_AFTER_NS;
-    use meridian_types::Timestamp;
-
-    use super::*;
-
-    #[test]
-    fn a_restarted_node_gets_no_leadership_until_it_votes() {
-        let is_fit = |starts: u64, uptime_ns: u64| {
-            let mut status = NodeStatus { uptime_ns, ..NodeStatus::default() };
-            status.node.starts = starts;
-            status.clock.interval = Some((Timestamp::ZERO, Timestamp::ZERO));
-            is_fit_to_lead(&status)
-        };
-        assert!(!is_fit(2, 0));
-        assert!(is_fit(2, SETTLED_AFTER_NS));
-        assert!(is_fit(1, 0), "a new node has forgotten no votes");
     }
 }

@@ -9,7 +9,7 @@ use futures::future::{BoxFuture, join_all};
 use meridian_kv::{NodeAdmin, NodeLoad, NodeReport};
 use meridian_kv_api::trips::{Cause, Hop, Trip, Wait};
 use meridian_kv_api::{ClockInfo, FragmentPage, FragmentRequest, KvError, NodeInfo, SessionStatus, Signal};
-use meridian_member::Member;
+use meridian_member::{Member, health};
 use meridian_rpc::Addressee;
 use meridian_rpc::admin::{CatalogNews, NodeAddress};
 use meridian_session::StatementStore;
@@ -219,7 +219,13 @@ impl NodeAdmin for WorldAdmin {
     }
 
     async fn may_lead(&self, node: NodeId) -> Result<bool, KvError> {
-        self.ask(node, |member| Box::pin(async move { member.may_lead() })).await
+        self.ask(node, |member| Box::pin(async move { health::is_fit_to_lead(&member.brief_status()) })).await
+    }
+
+    async fn is_settling(&self, node: NodeId) -> bool {
+        let Some(face) = self.surroundings.faces.lock().get(&node).cloned() else { return false };
+        let _entered = face.handle.enter();
+        health::is_settling(&face.member.brief_status())
     }
 
     async fn publish_catalog(&self, node: NodeId, news: CatalogNews) -> Result<(), KvError> {

@@ -171,6 +171,7 @@ impl Host {
     pub(crate) fn start(&mut self, now: u64) {
         assert!(self.process.is_none(), "a node runs once");
         self.shift(usize::MAX);
+        self.me.starts += 1;
         let node = self.me.node;
         let runtime = still_runtime();
         let entered = runtime.enter();

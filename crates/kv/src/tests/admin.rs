@@ -23,6 +23,8 @@ pub(super) struct Nodes {
     published: Mutex<Vec<(NodeId, u64)>>,
     /// Does not answer.
     hanging: Mutex<Option<NodeId>>,
+    /// Has just restarted.
+    pub(super) settling: Mutex<Option<NodeId>>,
 }
 
 fn info(n: u32) -> NodeInfo {
@@ -118,6 +120,10 @@ impl NodeAdmin for Nodes {
         self.check(node).map(|()| true)
     }
 
+    async fn is_settling(&self, node: NodeId) -> bool {
+        *self.settling.lock() == Some(node)
+    }
+
     async fn publish_catalog(&self, node: NodeId, news: CatalogNews) -> Result<(), KvError> {
         self.check(node)?;
         if let CatalogNews::Version(version) = news {
@@ -140,6 +146,7 @@ pub(super) async fn admin_of(count: u32) -> (Arc<Fake>, Gateway, Arc<Nodes>, Clu
         count,
         published: Mutex::default(),
         hanging: Mutex::default(),
+        settling: Mutex::default(),
     });
     let admin = ClusterAdmin::new(gateway.clone(), Arc::clone(&nodes) as _, Duration::from_secs(7));
     (fake, gateway, nodes, admin)

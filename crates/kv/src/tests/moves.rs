@@ -188,6 +188,20 @@ async fn a_dead_node_is_not_made_the_leader() {
     assert_eq!(fake.state.lock().leaders[&group(3)], node(2));
 }
 
+#[tokio::test(start_paused = true)]
+async fn a_restarted_node_is_made_the_leader_once_it_votes() {
+    let (fake, _, nodes, admin) = admin_of(3).await;
+    *nodes.settling.lock() = Some(node(3));
+    let settles = async {
+        tokio::time::sleep(Duration::from_secs(6)).await;
+        assert_eq!(fake.state.lock().leaders[&group(3)], node(2));
+        *nodes.settling.lock() = None;
+    };
+    let (transferred, ()) = tokio::join!(admin.transfer_leader(3, node(3)), settles);
+    transferred.unwrap();
+    assert_eq!(fake.state.lock().leaders[&group(3)], node(3));
+}
+
 /// Keeps the keys of group 3 in the region `home`.
 struct AtHome;
 

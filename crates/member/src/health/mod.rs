@@ -30,7 +30,8 @@ pub use autonomy::stands_alone;
 pub use background::troubles;
 pub use disks::unfit_disk;
 pub use outages::{catalog_span, vouches_for_catalog};
-pub use quorums::{SETTLED_AFTER_NS, has_just_restarted};
+pub(crate) use quorums::awaits_successor;
+pub use quorums::{SETTLED_AFTER_NS, is_fit_to_lead, is_settling, is_well};
 pub use shards::{rising_writes, too_few_votes};
 
 /// The sources of alerts, in the order in which an operator reads them.

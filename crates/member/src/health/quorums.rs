@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use meridian_kv::VOTERS;
+use meridian_paxos::MemberKind;
 use meridian_rpc::admin::{NodeAddress, NodeStatus};
 use meridian_shard::ReplicaStatus;
 use meridian_shard::beats::Room;
@@ -15,8 +16,35 @@ use crate::SYSTEM_GROUP;
 pub const SETTLED_AFTER_NS: u64 = 2 * limits::LEASE.as_nanos();
 
 /// True while a node may still abstain from lease votes, even those for itself.
-pub fn has_just_restarted(status: &NodeStatus) -> bool {
+fn has_just_restarted(status: &NodeStatus) -> bool {
     status.node.starts > 1 && status.uptime_ns < SETTLED_AFTER_NS
+}
+
+/// True if a node's disk and links allow it to take replicas and leadership.
+pub fn is_well(status: &NodeStatus) -> bool {
+    !status.disk_failed && !status.disk.is_unfit && status.disk.room == Room::Ample && !status.links.is_unfit
+}
+
+/// A hand-over to any other node may leave a shard without a leader for a lease length.
+pub fn is_fit_to_lead(status: &NodeStatus) -> bool {
+    !status.draining && is_well(status) && status.clock.interval.is_some() && !has_just_restarted(status)
+}
+
+/// True if a hand-over to the node should wait, because its abstention ends within [`SETTLED_AFTER_NS`].
+pub fn is_settling(status: &NodeStatus) -> bool {
+    !status.draining && has_just_restarted(status)
+}
+
+/// True if one of a node's replicas leads, and has no `willing` voter but a `settling` one.
+pub(crate) fn awaits_successor(
+    replicas: &[ReplicaStatus],
+    willing: &BTreeSet<NodeId>,
+    settling: &BTreeSet<NodeId>,
+) -> bool {
+    let has_voter = |shard: &ReplicaStatus, nodes: &BTreeSet<NodeId>| {
+        nodes.iter().any(|node| shard.descriptor.replicas.contains(&(*node, MemberKind::Voter)))
+    };
+    replicas.iter().any(|shard| shard.is_leader && has_voter(shard, settling) && !has_voter(shard, willing))
 }
 
 fn voters(shard: &ReplicaStatus) -> Vec<NodeId> {
@@ -170,6 +198,33 @@ mod tests {
     use super::super::Seen;
     use super::super::testing::{led_by_one, seen, well};
     use super::*;
+
+    #[test]
+    fn a_restarted_node_gets_no_leadership_until_it_votes() {
+        let verdict = |starts: u64, uptime_ns: u64, draining: bool| {
+            let mut status = NodeStatus { uptime_ns, draining, ..well() };
+            status.node.starts = starts;
+            (is_fit_to_lead(&status), is_settling(&status))
+        };
+        assert_eq!(verdict(2, 0, false), (false, true));
+        assert_eq!(verdict(2, SETTLED_AFTER_NS, false), (true, false));
+        assert_eq!(verdict(1, 0, false), (true, false), "a new node has forgotten no votes");
+        assert_eq!(
+            verdict(2, 0, true),
+            (false, false),
+            "nodes that stop together do not wait for each other"
+        );
+    }
+
+    #[test]
+    fn a_drain_waits_only_for_a_shards_last_successors() {
+        let set = |nodes: &[u32]| nodes.iter().copied().map(NodeId::new).collect::<BTreeSet<_>>();
+        let awaits = |willing: &[u32], settling: &[u32]| {
+            awaits_successor(&led_by_one(&[1, 2, 3]), &set(willing), &set(settling))
+        };
+        assert!(awaits(&[], &[2, 3]) && awaits(&[4], &[2]));
+        assert!(!awaits(&[3], &[2]) && !awaits(&[], &[4]));
+    }
 
     /// Restarted nodes at the addresses `db1` and so on. Node 1 leads two shards with these voters.
     fn cluster(nodes: u32, voters: &[u32], silent: &[u32]) -> Vec<Seen> {
