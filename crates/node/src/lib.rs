@@ -70,7 +70,7 @@ pub use counters::{Counter, Counters};
 pub use disk::damage::{record_holes, recorded_holes, verify_log};
 pub use disk::health::DiskHealth;
 pub use disk::log_store::check_promises;
-pub use disk::{odd_rows, shift};
+pub use disk::{lost_entries, odd_rows, shift};
 pub use driver::{DiskOp, Driver, Worker};
 pub use heat::Remedy;
 pub use housekeeping::CLOSE_AHEAD_INTERVAL;

@@ -496,7 +496,7 @@ fn restore_log_manifest(unlocked: &Unlocked) -> Result<(), StorageError> {
 }
 
 /// True if a stored address book has more nodes than this one.
-fn names_peers(book: Option<bytes::Bytes>) -> bool {
+pub(crate) fn names_peers(book: Option<bytes::Bytes>) -> bool {
     book.and_then(|record| serde_json::from_slice::<Vec<Peer>>(&record).ok())
         .is_some_and(|peers| peers.len() > 1)
 }

@@ -78,7 +78,7 @@ pub fn salvage_odd_rows<'a>(
     })
 }
 
-fn failure(detail: impl ToString) -> ServerError {
+pub(crate) fn failure(detail: impl ToString) -> ServerError {
     AdminError::Failed { detail: detail.to_string() }.into()
 }
 
@@ -135,7 +135,7 @@ fn columns(context: &EvalContext, row: &[u8]) -> Option<Map<String, Value>> {
     Some((1..=last_column(row).ok()?.min(COLUMNS_MAX) as u32).filter_map(column).collect())
 }
 
-fn date(at: Timestamp) -> String {
+pub(crate) fn date(at: Timestamp) -> String {
     DateTime::from_timestamp_nanos(at.as_nanos() as i64).to_rfc3339_opts(SecondsFormat::Micros, true)
 }
 

@@ -3,10 +3,13 @@
 use std::path::Path;
 
 use futures::future::BoxFuture;
+use meridian_keys::local::{NODE_PEERS, NODE_SALVAGED};
 use meridian_keys::{Pretty, version};
+use meridian_member::SYSTEM_GROUP;
+use meridian_node::lost_entries::{self, Gap, Losses};
 use meridian_node::{record_holes, recorded_holes};
 use meridian_rpc::admin::AdminError;
-use meridian_storage::{Durability, Engine, Family, Hole, Holes, WriteBatch};
+use meridian_storage::{Durability, Engine, Family, Hole, Holes, Reader, StorageError, WriteBatch};
 use meridian_storage_rocksdb::{
     Options, RocksEngine, SharedCache, check_manifest, keep_remains, restore_current, restore_manifest,
 };
@@ -14,15 +17,21 @@ use meridian_types::Key;
 
 use crate::data_engine::DATA;
 use crate::encryption::{Unlocked, unlock};
-use crate::identity::{Folder, block_cache_bytes};
+use crate::identity::{Folder, block_cache_bytes, names_peers};
+use crate::odd_rows::{date, failure};
 use crate::{KeyOptions, ServerError};
 
 const WARNING: &str = "Rows in these ranges may be missing, have older values, or be back after their deletion.\n\
                        Other replicas will copy them. Run this on one node, and check the tables afterwards.";
 
 const WARNING_OF_WRITES: &str = "Any row that was written shortly before the node stopped may be missing or older.\n\
-                                 A shard that has lost thousands of writes stays unavailable, and needs a restore.\n\
+                                 Shards that have lost thousands of writes are listed next, and may need a restore.\n\
                                  Other replicas will not copy that: a node with sound peers needs only a start.";
+
+const WARNING_OF_ENTRIES: &str = "In these shards, rows may be missing, be older, or be back after a deletion or rollback.\n\
+                                  Older rows are missing too if their table was rewritten or restored since.\n\
+                                  Other shards keep their parts of the same transactions, so indexes and keys may disagree.\n\
+                                  Reindex and check the tables afterwards, and copy standbys and subscribers anew.";
 
 fn describe(Hole { family, span }: &Hole) -> String {
     if *family != Family::Data {
@@ -50,7 +59,8 @@ pub(crate) async fn unlock_stopped(path: &Path, keys: &KeyOptions) -> Result<Unl
 /// `path`. Asks on the terminal before it gives anything up, unless `is_confirmed`.
 ///
 /// # Errors
-/// A node runs on the folder, the keys do not fit, the manifest is beyond repair, or the answer is not yes.
+/// A node runs on the folder, the keys do not fit, the manifest is beyond repair, the catalog or a split or merge is
+/// lost, or the answer is not yes.
 pub fn salvage<'a>(
     path: &'a Path,
     keys: &'a KeyOptions,
@@ -76,29 +86,69 @@ pub fn salvage<'a>(
         RocksEngine::restore_wal(&data, &options).map_err(failed)?;
         let lost_writes = RocksEngine::lost_writes(&data, &options).map_err(failed)?;
         let holes = recorded_holes(&*log).map_err(failed)?;
-        if holes.is_empty() && lost_writes.is_none() {
-            println!("no keys are marked as damaged: start the node");
-            return Ok(());
+        let is_damaged = !holes.is_empty() || lost_writes.is_some();
+        if is_damaged {
+            holes.list().iter().for_each(|hole| println!("{}", describe(hole)));
+            if !holes.is_empty() {
+                println!("{WARNING}");
+            }
+            if let Some(detail) = &lost_writes {
+                println!("{detail}\n{WARNING_OF_WRITES}");
+            }
+            confirm(is_confirmed)?;
+            keep_remains(&data).map_err(failed)?;
+            note_salvage(&*log).map_err(failed)?;
+            if lost_writes.is_some() {
+                RocksEngine::give_up_lost_writes(&data, &options).map_err(failed)?;
+            }
+            record_holes(&*log, &Holes::default()).map_err(failed)?;
         }
-        holes.list().iter().for_each(|hole| println!("{}", describe(hole)));
-        if !holes.is_empty() {
-            println!("{WARNING}");
-        }
-        if let Some(detail) = &lost_writes {
-            println!("{detail}\n{WARNING_OF_WRITES}");
-        }
-        if !is_confirmed && !crate::recover::ask() {
-            return Err(AdminError::Failed { detail: "no keys were given up".into() }.into());
-        }
-        keep_remains(&data).map_err(failed)?;
-        let mut note = WriteBatch::new();
-        note.put(Family::Node, meridian_keys::local::NODE_SALVAGED, Vec::new());
-        log.write(note, Durability::Synced).map_err(failed)?;
-        if lost_writes.is_some() {
-            RocksEngine::give_up_lost_writes(&data, &options).map_err(failed)?;
-        }
-        record_holes(&*log, &Holes::default()).map_err(failed)?;
-        println!("given up: start the node");
+        let has_peers = names_peers(log.get(Family::Node, NODE_PEERS).map_err(failed)?);
+        drop(log);
+        let has_skipped = !has_peers && skip_lost_entries(&Folder::open(unlocked)?, is_confirmed)?;
+        let done = if is_damaged || has_skipped { "given up" } else { "no keys are marked as damaged" };
+        println!("{done}: start the node");
         Ok(())
     })
+}
+
+fn confirm(is_confirmed: bool) -> Result<(), ServerError> {
+    if is_confirmed || crate::recover::ask() { Ok(()) } else { Err(failure("these keys were not given up")) }
+}
+
+/// The note comes before the loss, so that no crash leaves a loss unreported.
+fn note_salvage(log: &dyn Engine) -> Result<(), StorageError> {
+    let mut note = WriteBatch::new();
+    note.put(Family::Node, NODE_SALVAGED, Vec::new());
+    log.write(note, Durability::Synced)
+}
+
+/// Lets the shards of a lone node go on without the writes that their logs can't repeat. False if there are none.
+fn skip_lost_entries(folder: &Folder, is_confirmed: bool) -> Result<bool, ServerError> {
+    let failed = |error| ServerError::Storage { path: folder.path().to_path_buf(), error };
+    let Losses { gaps, reshaped } = lost_entries::find(&*folder.data, &*folder.log).map_err(failed)?;
+    if gaps.is_empty() {
+        return Ok(false);
+    }
+    for Gap { group, span, last_commit, entries, .. } in &gaps {
+        let (start, since) = (Pretty(span.start.as_bytes()), date(*last_commit));
+        println!(
+            "shard {group}, from {start}: {entries} log entries are lost, with the commits after {since}"
+        );
+    }
+    // Ids of tables and shards would be given out twice.
+    if gaps.iter().any(|gap| gap.group == SYSTEM_GROUP) {
+        return Err(failure("the catalog has lost writes that its log no longer has: restore a backup"));
+    }
+    if let Some(group) = reshaped.first() {
+        return Err(failure(format!(
+            "a split or merge of shard {group} may be lost, so the shards above stay unavailable. \
+             A start repeats what the logs still have: salvage again after one, or restore a backup"
+        )));
+    }
+    println!("{WARNING_OF_ENTRIES}");
+    confirm(is_confirmed)?;
+    note_salvage(&*folder.log).map_err(failed)?;
+    gaps.into_iter().try_for_each(|gap| gap.skip(&*folder.data)).map_err(failed)?;
+    Ok(true)
 }

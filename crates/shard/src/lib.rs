@@ -126,6 +126,6 @@ pub use sift::Sifted;
 pub use skip_locked::Picked;
 pub use state::{
     StoredPosition, dataless_rows, initial_state, is_kept_by_witness, recover, replacement_state,
-    stored_position,
+    skipped_state, stored_position,
 };
 pub use window::{Published, Window};

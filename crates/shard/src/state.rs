@@ -189,6 +189,24 @@ pub fn replacement_state(descriptor: &ShardDescriptor, at: Timestamp, rows: &[cr
     batch
 }
 
+/// The batch that makes a replica pass over its log through `slot`, as if those entries had no effect. The engine may
+/// hold some of their versions, so reads begin at the last timestamp that the log shows. The generation passes all that
+/// the entries may have announced in the shard map.
+pub fn skipped_state(recovered: &Recovered, slot: Slot) -> WriteBatch {
+    let position = Position {
+        slot,
+        last_commit: recovered.latest_commit(),
+        floor: recovered.floor,
+        decided: recovered.decided,
+        epoch: recovered.epoch,
+    };
+    let mut descriptor = recovered.descriptor.clone();
+    descriptor.generation += slot.get() - recovered.applied.get();
+    let mut batch = WriteBatch::new();
+    write_initial(&mut batch, &descriptor, position, recovered.holds_data);
+    batch
+}
+
 pub(crate) fn write_initial(
     batch: &mut WriteBatch,
     descriptor: &ShardDescriptor,

@@ -7,6 +7,7 @@
 pub(crate) mod damage;
 pub(crate) mod health;
 pub(crate) mod log_store;
+pub mod lost_entries;
 pub(crate) mod no_wait;
 pub mod odd_rows;
 pub(crate) mod readers;
