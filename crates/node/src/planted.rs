@@ -89,6 +89,10 @@ pub enum Planted {
     ArchiveNothing,
     /// The log is kept for a member that never returns.
     ArchiveForEver,
+    /// A log drops entries whose effects the data engine has not synced (breaks I-9).
+    TruncateUnsynced,
+    /// The rows of an odd replica are erased without a copy (breaks I-13).
+    EraseOddRows,
     /// All replicas of the node have this bug.
     #[cfg(feature = "planted-bugs")]
     Shard(meridian_shard::Planted),

@@ -12,6 +12,8 @@ pub enum Bug {
     RestoredRowsLieApart,
     /// A failed restore abandons only the storages' own spans.
     FailedRestoreLeavesMembers,
+    /// KEEP deletes chains that another schedule keeps for longer.
+    KeepIgnoresOtherSchedules,
 }
 
 #[cfg(feature = "planted-bugs")]

@@ -62,6 +62,10 @@ pub(crate) fn open(
 
 /// The first of `name`, `name.2`, `name.3` and so on that the folder does not have.
 pub(crate) fn unused_name(path: &Path, name: &str) -> PathBuf {
+    #[cfg(test)]
+    if tests::ASIDE_REPLACES_EARLIER.get() {
+        std::fs::remove_dir_all(path.join(name)).ok();
+    }
     let numbered = |number| if number == 1 { name.to_owned() } else { format!("{name}.{number}") };
     (1u64..).map(|number| path.join(numbered(number))).find(|free| !free.exists()).expect("some name is free")
 }
@@ -73,4 +77,31 @@ fn set_aside(path: &Path) -> std::io::Result<PathBuf> {
     // The rename is durable before anything new is written.
     File::open(path)?.sync_all()?;
     Ok(aside)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::cell::Cell;
+
+    use super::*;
+
+    thread_local! {
+        /// A planted bug: a directory that is set aside takes the place of an earlier one.
+        pub(super) static ASIDE_REPLACES_EARLIER: Cell<bool> = const { Cell::new(false) };
+    }
+
+    #[test]
+    fn what_was_set_aside_before_stays() {
+        let folder = std::env::temp_dir().join(format!("meridian-aside-{}", std::process::id()));
+        for is_planted in [false, true] {
+            ASIDE_REPLACES_EARLIER.set(is_planted);
+            let rows = ["first", "second"].map(|name| {
+                std::fs::create_dir_all(folder.join(DATA)).unwrap();
+                std::fs::write(folder.join(DATA).join(name), name).unwrap();
+                set_aside(&folder).unwrap().join(name)
+            });
+            assert_eq!(rows.map(|file| file.exists()), [!is_planted, true]);
+            std::fs::remove_dir_all(&folder).unwrap();
+        }
+    }
 }

@@ -69,6 +69,8 @@ pub enum Bug {
     SweptKeyIsTrusted,
     /// A visit commits above the bound that its sender has given, when its filled key may have been swept.
     VisitHasNoBound,
+    /// A run of row TTL goes on deleting by a rule that has changed.
+    ExpiryKeepsOldRule,
 }
 
 #[cfg(any(test, feature = "planted-bugs"))]

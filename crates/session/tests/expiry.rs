@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use meridian_services::planted::{Bug, PLANTED};
+
 use super::World;
 use super::schedules::{adopt, next_minute, pass_minutes};
 use super::walks::{run, value};
@@ -54,6 +56,8 @@ async fn a_run_ends_when_its_rule_changes() {
     }
     assert!(rows_left_after("alter table t owner to heir").await >= 80);
     assert_eq!(rows_left_after("alter table t set (fillfactor = 50)").await, 0);
+    PLANTED.set(Some(Bug::ExpiryKeepsOldRule));
+    assert!(rows_left_after(longer).await < 81, "the planted bug deletes rows that are to stay");
 }
 
 #[tokio::test(start_paused = true)]

@@ -3,6 +3,7 @@
 use meridian_catalog::{INHERITED, Job, JobState, JobWork};
 use meridian_exec::Subscriptions;
 use meridian_kv_api::{Kv, ReadWriteOptions, Runs};
+use meridian_schema::planted::{Bug, PLANTED};
 use meridian_types::{NodeId, Timestamp};
 
 use super::backups::{Place, run};
@@ -99,9 +100,13 @@ async fn keep_deletes_only_chains_that_are_wholly_own() {
 
 #[tokio::test]
 async fn keep_heeds_another_schedule_of_the_same_chains() {
-    for (objects, keep, is_kept) in
-        [("t", "keep '1 day'", true), ("t", "", true), ("u", "keep '1 day'", false)]
-    {
+    for (objects, keep, bug, is_kept) in [
+        ("t", "keep '1 day'", None, true),
+        ("t", "", None, true),
+        ("u", "keep '1 day'", None, false),
+        ("t", "keep '1 day'", Some(Bug::KeepIgnoresOtherSchedules), false),
+    ] {
+        PLANTED.set(bug);
         let (world, mut session, place) = with_table("forks-two-schedules").await;
         let (url, backup) = (place.url(), format!("backup table t into {}", place.url()));
         run(&mut session, "create table u (k int primary key)").await;

@@ -77,7 +77,8 @@ impl Replica {
         }
         let request = || Request::QueryOutcome { id: txn, key: key.clone(), abort_unknown, sent };
         let horizon = self.state.outcome_horizon();
-        if let Some(at) = sent.filter(|sent| *sent < horizon) {
+        let heeds_horizon = !self.config.has(Planted::DroppedCommitIsAborted);
+        if let Some(at) = sent.filter(|sent| heeds_horizon && *sent < horizon) {
             // A record of an abort proves nothing either: it may have been logged after that of the commit was dropped.
             return match self.state.known_outcome(cx.reader, &txn) {
                 Ok(known @ Some(Outcome::Committed(_))) => cx.reply(id, Ok(Response::Outcome(known))),

@@ -114,6 +114,8 @@ pub enum Planted {
     PrepareProvesUnlocked,
     /// The keys that a commit expects are looked up without the commits in flight (breaks two-phase locking).
     ExpectApplied,
+    /// A commit whose record was dropped counts as aborted (breaks I-9).
+    DroppedCommitIsAborted,
 }
 
 impl crate::Config {

@@ -241,7 +241,8 @@ impl Walker {
     async fn begin(&mut self) -> Result<Option<Begun>> {
         // After a change of the table, the next attempt compares the rule again.
         self.batches.open(OPTIMISTIC_ATTEMPTS.is_reached_by(self.setbacks), self.rule.is_some()).await?;
-        if self.rule.as_ref().is_some_and(|rule| !rule.is_in_force(&self.batches.session.snapshot())) {
+        let rule = self.rule.as_ref().filter(|_| !has(Bug::ExpiryKeepsOldRule));
+        if rule.is_some_and(|rule| !rule.is_in_force(&self.batches.session.snapshot())) {
             return Ok(None);
         }
         self.batches.begin().await.map(Some)

@@ -11,6 +11,7 @@ use meridian_types::GroupId;
 use super::{Parts, Replicas};
 use crate::background::Hurry;
 use crate::host::Host;
+use crate::planted::Planted;
 use crate::replicas::cell::{Cell, Waiter};
 
 /// The pause between two attempts to store a verdict on a full disk, and between two looks whether the node has stopped.
@@ -49,6 +50,9 @@ impl Replicas {
 
     /// Copies a group's rows if they are odd. Returns `false` if they must not be erased yet.
     pub(crate) fn keep_odd_rows(&self, host: &dyn Host, group: GroupId, cell: Option<&Arc<Cell>>) -> bool {
+        if host.has(Planted::EraseOddRows) {
+            return true;
+        }
         self.disk.keep_odd_rows(group, &|| host.is_stopped()).unwrap_or_else(|error| {
             tracing::warn!(group = group.get(), %error, "an odd replica stays until its rows can be kept");
             match (&error, cell) {

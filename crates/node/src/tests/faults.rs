@@ -66,6 +66,26 @@ fn a_node_that_was_away_for_longer_than_the_log_gets_a_snapshot() {
     assert_eq!(cluster.read_at(2, GROUP, ts, "k"), text(2));
 }
 
+/// True if a loss of power just after a truncation leaves the data of a lone node behind the beginning of its log.
+fn has_gap_after_truncation(prepare: impl FnOnce(&crate::Node)) -> bool {
+    let mut cluster =
+        Cluster::empty(1, NodeOptions { archives_logs: false, log_retain: 0, ..NodeOptions::default() });
+    prepare(cluster.node(0));
+    cluster.bootstrap(&[0], GROUP);
+    cluster.commit(0, GROUP, &[write("k", "1")]);
+    cluster.truncate_log(0, GROUP);
+    cluster.crash(0, CrashPoint::NOTHING_BUFFERED);
+    let Engines { data, log } = &cluster.engines[0];
+    !crate::lost_entries::find(&**data, &**log).unwrap().gaps.is_empty()
+}
+
+#[test]
+fn a_log_drops_only_what_the_data_has_synced() {
+    assert!(!has_gap_after_truncation(|_| {}));
+    #[cfg(feature = "planted-bugs")]
+    assert!(has_gap_after_truncation(|node| node.plant(crate::Planted::TruncateUnsynced)));
+}
+
 #[test]
 fn a_snapshot_goes_on_where_the_connection_broke() {
     let options = NodeOptions { archives_logs: false, log_retain: 2, ..NodeOptions::default() };

@@ -91,6 +91,17 @@ fn a_removal_waits_until_the_rows_are_kept() {
     assert_eq!(kept_values(&cluster), [text("few")]);
 }
 
+#[cfg(feature = "planted-bugs")]
+#[test]
+fn a_removal_that_keeps_no_rows_is_found() {
+    let (cluster, _) = differing();
+    cluster.node(ODD).plant(crate::Planted::EraseOddRows);
+    let inner = &cluster.node(ODD).inner;
+    inner.replicas.on_not_member(inner, GROUP, 2);
+    eventually("the replica is removed", || (inner.counters.replicas_removed.get() == 1).then_some(()));
+    assert!(kept_values(&cluster).is_empty());
+}
+
 #[test]
 fn an_operator_can_withdraw_a_verdict() {
     let (mut cluster, at) = differing();

@@ -11,6 +11,7 @@ use super::log_shares::{Log, Shares};
 use crate::host::Host;
 use crate::housekeeping::TRUNCATE_STEP;
 use crate::node::LOG_RETAIN;
+use crate::planted::Planted;
 use crate::replicas::cell::{Cell, Phase};
 
 impl Upkeep {
@@ -38,7 +39,8 @@ impl Upkeep {
         if due.is_empty() {
             return;
         }
-        match self.disk.sync_data() {
+        let synced = if host.has(Planted::TruncateUnsynced) { Ok(()) } else { self.disk.sync_data() };
+        match synced {
             Ok(()) => {}
             // The logs stay as they are until there is room.
             Err(StorageError::NoSpace { .. }) => return,

@@ -13,6 +13,7 @@ use meridian_types::{Duration, Timestamp};
 
 use super::file_error;
 use super::keys::{BackupPlace, open_for_job};
+use crate::planted::{self, Bug};
 use crate::{DdlServices, ScheduleSource};
 
 /// Backups come no more often than this.
@@ -166,7 +167,8 @@ fn longest_keep(jobs: &[Job], own: &SchedulePlan, last: &BackupPlan) -> Option<D
             && ScheduleSource::of(job) == ScheduleSource::Backup
     };
     let mut longest = own.keep;
-    for schedule in jobs.iter().filter(is_schedule) {
+    let heeds_others = !planted::has(Bug::KeepIgnoresOtherSchedules);
+    for schedule in jobs.iter().filter(is_schedule).filter(|_| heeds_others) {
         let plan = SchedulePlan::from_bytes(&schedule.plan).ok()?;
         if is_same_place(&plan.place, &own.place)
             && last_backup(jobs, schedule).is_none_or(|other| other.scope == last.scope)

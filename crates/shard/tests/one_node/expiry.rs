@@ -39,6 +39,17 @@ fn a_dropped_commit_is_no_abort() {
     assert!(matches!(late, Ok(Response::Outcome(Some(Outcome::Committed(_))))), "{late:?}");
 }
 
+#[cfg(feature = "planted-bugs")]
+#[test]
+fn a_dropped_commit_that_counts_as_an_abort_is_found() {
+    let mut shard = Shard::new();
+    shard.replica.plant(Planted::DroppedCommitIsAborted);
+    let sent = shard.time;
+    shard.commit(blind(1), vec![put("x", "1")]).unwrap();
+    expire(&mut shard);
+    assert_eq!(shard.call(query(1, sent, true)), Ok(Response::Outcome(Some(Outcome::Aborted))));
+}
+
 #[test]
 fn both_halves_of_a_split_know_that_records_were_dropped() {
     let (mut shard, right) = (Shard::new(), GroupId::new(8));
