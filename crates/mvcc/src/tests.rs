@@ -301,7 +301,7 @@ proptest! {
     #[test]
     fn nothing_expires_before_it_is_pending(model in some_model(), first in 0u64..64, wait in 0u64..32, floor in 0u64..64) {
         let engine = load(&model);
-        let expiry = |horizon| Expiry { horizon: ts(horizon), floor: ts(floor) };
+        let expiry = |horizon| Expiry::new(ts(horizon), ts(floor));
         let expired = expired_in(&engine, &Span::ALL, None, expiry(first), usize::MAX).unwrap();
         let mut batch = WriteBatch::new();
         expired.versions.into_iter().for_each(|key| batch.delete(Family::Data, key));
@@ -314,7 +314,7 @@ proptest! {
     #[test]
     fn garbage_is_never_seen(model in some_model(), horizon in 0u64..64, at in 0u64..64) {
         let engine = load(&model);
-        let expiry = Expiry { horizon: ts(horizon), floor: ts(horizon) };
+        let expiry = Expiry::new(ts(horizon), ts(horizon));
         let mut batch = WriteBatch::new();
         for key in expired_in(&engine, &Span::ALL, None, expiry, usize::MAX).unwrap().versions {
             batch.delete(Family::Data, key);

@@ -10,6 +10,8 @@
 //! ```
 //! **I-11. Only code that sees what readers see collects a version.** The search reads through a [`Reader`], so a
 //! version that was erased shadows nothing. An engine's compaction sees erased versions too, and must not judge.
+//!
+//! A row is *hot* if it has so many versions above the horizon that scans seek past the rest.
 
 use bytes::Bytes;
 use meridian_keys::version;
@@ -29,6 +31,16 @@ pub struct Expiry {
     pub horizon: Timestamp,
     /// No version is still to be written beneath a tombstone at or below it.
     pub floor: Timestamp,
+    /// The horizon of an earlier pass. Beneath its base lie only deletion markers and late backfills, and the search
+    /// seeks past them in a hot row. So a wrong value delays a collection until the row has cooled, and loses nothing.
+    pub swept: Timestamp,
+}
+
+impl Expiry {
+    /// The bounds of a search that knows of no earlier pass.
+    pub fn new(horizon: Timestamp, floor: Timestamp) -> Expiry {
+        Expiry { horizon, floor, swept: Timestamp::ZERO }
+    }
 }
 
 /// The earliest bounds with which another search would find more. [`Timestamp::MAX`] stands for never.
@@ -64,7 +76,9 @@ impl Pending {
 pub struct Expired {
     /// Keys of versions. Each tombstone follows the versions that it hides, so any prefix may be deleted alone.
     pub versions: Vec<Bytes>,
-    /// Their size, with the values.
+    /// How many of them belong to hot rows.
+    pub hot_versions: usize,
+    /// The size of all of them, with the values.
     pub bytes: usize,
     /// The part of `bytes` that dead rows have.
     pub dead_bytes: usize,
@@ -103,6 +117,7 @@ pub fn expired_in<R: Reader + ?Sized>(
     };
     let found = Expired {
         versions: Vec::new(),
+        hot_versions: 0,
         bytes: 0,
         dead_bytes: 0,
         kept_bytes: 0,
@@ -121,6 +136,16 @@ pub fn expired_in<R: Reader + ?Sized>(
     }
     let resume = search.is_on_key.then(|| Key::copy_from(search.cursor.key()));
     Ok(Expired { resume, ..search.found })
+}
+
+/// How the search has reached a row's base.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Base {
+    /// The row has only versions above the horizon.
+    Missing,
+    Near,
+    /// By a seek: the row is hot.
+    Far,
 }
 
 struct Search<'a> {
@@ -151,7 +176,16 @@ impl Search<'_> {
         let bytes_before = self.found.bytes;
         self.found.rows += 1;
 
-        let has_listed_all = if self.move_to_base(newest)? { self.list_shadowed(resume)? } else { true };
+        let has_listed_all = match self.move_to_base(newest)? {
+            Base::Missing => true,
+            Base::Near => self.list_shadowed(resume, None)?,
+            Base::Far => {
+                let before = self.found.versions.len();
+                self.list_shadowed(resume, Some(self.expiry.swept))?;
+                self.found.hot_versions += self.found.versions.len() - before;
+                false
+            }
+        };
         match tombstone {
             Some(tombstone) if has_listed_all => {
                 self.found.versions.push(tombstone);
@@ -168,8 +202,8 @@ impl Search<'_> {
         Ok(())
     }
 
-    /// Passes the versions above the horizon. Returns `false` if the row has no others.
-    fn move_to_base(&mut self, newest: Timestamp) -> Result<bool, StorageError> {
+    /// Passes the versions above the horizon.
+    fn move_to_base(&mut self, newest: Timestamp) -> Result<Base, StorageError> {
         let (horizon, mut at, mut steps) = (self.expiry.horizon, newest, 0);
         while at > horizon {
             if steps == STEPS_BEFORE_SEEK.get() {
@@ -178,36 +212,53 @@ impl Search<'_> {
                 let mut base = self.row.clone();
                 version::push_timestamp(&mut base, horizon);
                 self.is_on_key = self.cursor.seek(&base)?;
-                return Ok(self.is_in_row());
+                return Ok(if self.is_in_row() { Base::Far } else { Base::Missing });
             }
             self.is_on_key = self.cursor.next()?;
             if !self.is_in_row() {
-                return Ok(false);
+                return Ok(Base::Missing);
             }
             self.found.pending.overwrite = self.found.pending.overwrite.min(at);
             self.found.waiting += 1;
             self.found.waiting_bytes += self.cursor.key().len() + self.cursor.value().len();
             (at, steps) = (split(self.cursor)?.1, steps + 1);
         }
-        Ok(true)
+        Ok(Base::Near)
     }
 
-    /// Lists the versions beneath the base, on which the cursor stands. Returns `true` if this step has seen them all.
-    fn list_shadowed(&mut self, resume: Option<&[u8]>) -> Result<bool, StorageError> {
+    /// Lists the versions beneath the base, on which the cursor stands, down to the first at or below `swept`. Returns
+    /// `true` if this step has begun at the base and left the row.
+    fn list_shadowed(
+        &mut self,
+        resume: Option<&[u8]>,
+        swept: Option<Timestamp>,
+    ) -> Result<bool, StorageError> {
         assert!(split(self.cursor)?.1 <= self.expiry.horizon, "I-11: a base lies above the horizon");
         // The engine would step over the deletion markers of all earlier steps.
         let resume = resume.filter(|key| key.starts_with(&self.row) && *key > self.cursor.key());
         self.is_on_key = match resume {
             Some(key) => self.cursor.seek(key)?,
-            None => self.cursor.next()?,
+            None => self.next_version(swept)?,
         };
         let most = self.found.versions.len().saturating_add(self.limit);
         while self.is_in_row() && self.found.versions.len() < most {
             self.found.bytes += self.cursor.key().len() + self.cursor.value().len();
             self.found.versions.push(Bytes::copy_from_slice(self.cursor.key()));
-            self.is_on_key = self.cursor.next()?;
+            self.is_on_key = self.next_version(swept)?;
         }
         Ok(resume.is_none() && !self.is_in_row())
+    }
+
+    /// Goes to the next version, or from one at or below `swept` to the next row.
+    fn next_version(&mut self, swept: Option<Timestamp>) -> Result<bool, StorageError> {
+        match swept {
+            Some(swept) if split(self.cursor)?.1 <= swept => {
+                let mut end = self.row.clone();
+                version::make_row_end(&mut end);
+                self.cursor.seek(&end)
+            }
+            _ => self.cursor.next(),
+        }
     }
 
     fn keep_tombstone(&mut self, at: Timestamp) {
@@ -241,7 +292,10 @@ mod tests {
 
     /// Vacuums in steps of four. Returns the timestamps that are left, what is pending, and the number of steps.
     fn pass(engine: &MemoryEngine, horizon: u64, floor: u64) -> (Vec<u64>, Pending, usize) {
-        let expiry = Expiry { horizon: ts(horizon), floor: ts(floor) };
+        pass_within(engine, Expiry::new(ts(horizon), ts(floor)))
+    }
+
+    fn pass_within(engine: &MemoryEngine, expiry: Expiry) -> (Vec<u64>, Pending, usize) {
         let (mut resume, mut pending, mut steps) = (None, Pending::NOTHING, 0);
         while steps == 0 || resume.is_some() {
             let expired = expired_in(engine, &Span::ALL, resume.as_ref(), expiry, 4).unwrap();
@@ -266,7 +320,7 @@ mod tests {
     #[test]
     fn versions_beneath_one_above_the_horizon_count_as_waiting() {
         let waiting = |versions: &[i64]| {
-            let expiry = Expiry { horizon: ts(50), floor: ts(50) };
+            let expiry = Expiry::new(ts(50), ts(50));
             expired_in(&row(versions.to_vec()), &Span::ALL, None, expiry, 100).unwrap().waiting
         };
         assert_eq!([&[60][..], &[10, 40], &[10, 40, -60], &[10, 60, 70]].map(waiting), [0, 0, 1, 2]);
@@ -284,6 +338,16 @@ mod tests {
         let (left, pending, steps) = pass(&row(1..=100), 81, 0);
         assert_eq!((left, steps), ((81..=100).rev().collect(), 20));
         assert_eq!(pending.overwrite, ts(82));
+    }
+
+    #[test]
+    fn a_hot_row_is_searched_down_to_the_last_base_and_wholly_once_it_has_cooled() {
+        let engine = row([5].into_iter().chain(20..=50));
+        let within = |horizon| Expiry { swept: ts(20), ..Expiry::new(ts(horizon), ts(0)) };
+        let (left, pending, _) = pass_within(&engine, within(30));
+        assert_eq!(left, (30..=50).rev().chain([5]).collect::<Vec<_>>());
+        assert!(pending.is_due(within(31)));
+        assert_eq!(pass_within(&engine, within(49)).0, [50, 49]);
     }
 
     #[test]

@@ -138,7 +138,7 @@ fn gaps_and_the_vacuum_change_no_answer() {
                 }
                 (40, None) => {
                     horizon = now;
-                    let expiry = mvcc::Expiry { horizon: ts(horizon), floor: ts(horizon) };
+                    let expiry = mvcc::Expiry::new(ts(horizon), ts(horizon));
                     let expired = mvcc::expired_in(&cache, &span, None, expiry, 100).unwrap().versions;
                     let mut some = WriteBatch::new();
                     for key in &expired[..rng.random_range(0..=expired.len())] {

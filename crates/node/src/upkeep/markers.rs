@@ -16,6 +16,9 @@ tunable! {
     const BYTES_MAX: usize = 256 << 20, small = 4 << 10;
 }
 
+/// So many markers of hot rows count as one, since only backward scans and reads near the horizon meet them.
+const HOT_MARKERS: usize = 4;
+
 /// Overwritten versions wait if their replica was compacted less than this time ago.
 const INTERVAL: Duration = Duration::from_secs(300);
 
@@ -37,7 +40,7 @@ impl Markers {
         let has_dead_rows = DENSE_BYTES.is_reached_by(step.dead_bytes);
         if has_dead_rows || (step.bytes >= step.kept_bytes / 2 && DENSE_BYTES.is_reached_by(step.bytes)) {
             self.spans.insert(span);
-            self.versions += step.versions.len();
+            self.versions += step.versions.len() - step.hot_versions + step.hot_versions / HOT_MARKERS;
             self.bytes += step.bytes;
             self.has_dead_rows |= has_dead_rows;
         }
@@ -74,6 +77,7 @@ mod tests {
         let (waiting, waiting_bytes) = (0, 0);
         Expired {
             versions,
+            hot_versions: 0,
             bytes,
             dead_bytes,
             kept_bytes,
@@ -102,7 +106,11 @@ mod tests {
     #[test]
     fn many_versions_or_bytes_do_not_wait_for_the_end_of_a_pass() {
         let half = vec![Default::default(); VERSIONS_MAX.get() / 2];
-        for half in [step(BYTES_MAX.get() / 2, 0, 0), Expired { versions: half, ..step(1 << 20, 0, 0) }] {
+        let hot_versions = half.len() * HOT_MARKERS;
+        let hot =
+            Expired { versions: vec![Default::default(); hot_versions], hot_versions, ..step(1 << 20, 0, 0) };
+        for half in [step(BYTES_MAX.get() / 2, 0, 0), Expired { versions: half, ..step(1 << 20, 0, 0) }, hot]
+        {
             let mut markers = Markers::default();
             markers.note(Span::ALL, &half);
             assert!(!markers.are_many());

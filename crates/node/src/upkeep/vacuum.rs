@@ -70,6 +70,8 @@ impl FillBound {
 pub(crate) struct Vacuumed {
     span: Span,
     horizon: Timestamp,
+    /// No hole or error has kept it from a row.
+    is_whole: bool,
     /// It covers the commits after the pass, too.
     pending: Pending,
     markers: Markers,
@@ -94,6 +96,11 @@ struct Pass {
     waiting: Churn,
     /// Nanoseconds.
     paused: u64,
+}
+
+/// The last pass, if it has covered the replica's span.
+fn last_pass(core: &Core) -> Option<&Vacuumed> {
+    core.vacuumed.as_ref().filter(|last| last.span.contains_span(&core.replica.descriptor().span))
 }
 
 /// The parts of a span whose rows no hole touches. A hole may last, and must not keep the vacuum from the rows behind it.
@@ -131,10 +138,8 @@ impl Upkeep {
     fn is_due(&self, core: &Core, floor: Timestamp) -> bool {
         let (horizon, last_commit) = (core.replica.gc_horizon(), core.replica.last_commit());
         let step = Duration::from_nanos(self.horizons.retention().as_nanos() / PASSES_PER_RETENTION);
-        let last =
-            core.vacuumed.as_ref().filter(|last| last.span.contains_span(&core.replica.descriptor().span));
-        let is_due = last.is_none_or(|last| {
-            last.pending.is_due(Expiry { horizon: horizon.min(last_commit), floor })
+        let is_due = last_pass(core).is_none_or(|last| {
+            last.pending.is_due(Expiry::new(horizon.min(last_commit), floor))
                 && (horizon >= last_commit || horizon.saturating_sub(step) >= last.horizon)
                 && self.has_rested(last, core.written)
         });
@@ -217,7 +222,8 @@ impl Upkeep {
         let (horizon, ended) = (expiry.horizon, self.clock.mono());
         let mut core = cell.core.lock();
         if cell.rows_epoch() == epoch {
-            core.vacuumed = Some(Vacuumed { span, horizon, pending, markers, rows, waiting, ended, paused });
+            core.vacuumed =
+                Some(Vacuumed { span, horizon, is_whole, pending, markers, rows, waiting, ended, paused });
         }
     }
 
@@ -228,9 +234,11 @@ impl Upkeep {
             if !self.is_due(&core, fills.floor) {
                 return None;
             }
+            let whole = last_pass(&core).filter(|last| last.is_whole);
+            let swept = whole.map_or(Timestamp::ZERO, |last| last.horizon);
             let pass = Pass {
                 epoch: cell.rows_epoch(),
-                expiry: Expiry { horizon: core.replica.gc_horizon(), floor: Timestamp::ZERO },
+                expiry: Expiry { horizon: core.replica.gc_horizon(), floor: Timestamp::ZERO, swept },
                 pending: Pending { overwrite: core.replica.last_commit().next(), ..Pending::NOTHING },
                 markers: core.vacuumed.as_ref().map(|last| last.markers.clone()).unwrap_or_default(),
                 rows: Churn::default(),

@@ -699,7 +699,7 @@ fn a_locking_read_dates_a_collected_row_at_the_horizon() {
     shard.pass(Duration::from_secs(1));
     let horizon = deleted + Duration::from_millis(1);
     shard.step(Input::Collect(horizon));
-    let expiry = meridian_mvcc::Expiry { horizon, floor: horizon };
+    let expiry = meridian_mvcc::Expiry::new(horizon, horizon);
     let expired = meridian_mvcc::expired_in(&shard.engine, &Span::ALL, None, expiry, 100).unwrap();
     assert_eq!(expired.versions.len(), 2);
     let mut batch = meridian_storage::WriteBatch::new();

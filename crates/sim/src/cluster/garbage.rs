@@ -18,7 +18,7 @@ pub(super) fn each_garbage(
     mut visit: impl FnMut(&[u8], &[u8]),
 ) {
     // Tombstones stay, since fills may come at any time.
-    let expiry = Expiry { horizon, floor: Timestamp::ZERO };
+    let expiry = Expiry::new(horizon, Timestamp::ZERO);
     let expired = meridian_mvcc::expired_in(engine, span, None, expiry, usize::MAX);
     for key in expired.expect("memory can be read").versions {
         let value = engine.get(Family::Data, &key).expect("memory can be read");

@@ -196,7 +196,9 @@ impl History {
     /// Searches, or deletes some of what an earlier call has found. Anything may happen between the two.
     fn vacuum(&mut self, engine: &RocksEngine) {
         let floor = self.fill.as_ref().map_or(self.rows.now, |fill| fill.at);
-        let expiry = Expiry { horizon: self.rows.horizon, floor };
+        // No pass need have run at that horizon: a wrong one must lose nothing.
+        let swept = self.rows.horizon.saturating_sub(Duration::from_nanos(10));
+        let expiry = Expiry { horizon: self.rows.horizon, floor, swept };
         let era = self.erasures.era();
         let pass = self.pass.get_or_insert(Pass { expiry, resume: None, era, doomed: Vec::new() });
         if pass.doomed.is_empty() {

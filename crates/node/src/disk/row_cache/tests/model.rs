@@ -157,7 +157,7 @@ impl World {
             return;
         }
         self.horizon = horizon;
-        let expiry = Expiry { horizon: ts(horizon), floor: ts(horizon) };
+        let expiry = Expiry::new(ts(horizon), ts(horizon));
         let expired = meridian_mvcc::expired_in(&*self.engine, &Span::ALL, None, expiry, 1_000).unwrap();
         let mut batch = WriteBatch::new();
         for version in expired.versions {
