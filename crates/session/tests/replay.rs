@@ -162,7 +162,8 @@ async fn what_was_read_and_has_changed_is_a_conflict_for_the_client() {
     let out = simple(&mut block.session, "select b from t where a = 2").await;
     assert!(out.starts_with("ERROR 40001"), "{out}");
     let out = simple(&mut block.session, "rollback to s").await;
-    assert!(out.starts_with("ERROR 3B001"), "{out}");
+    assert!(out.starts_with("ERROR 40001"), "{out}");
+    assert_eq!(block.session.status(), TransactionStatus::Failed);
     block.run("rollback").await;
     block.run("begin").await;
     block.run("select b from t where a = 1").await;

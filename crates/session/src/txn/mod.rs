@@ -320,8 +320,16 @@ impl Txn {
     }
 
     /// The position of the latest savepoint with this name.
+    ///
+    /// # Errors
+    /// 3B001; a conflict if a failed retry has taken all savepoints. Frameworks roll back to one after any error, and
+    /// pass on the error of that, so it must still tell the application to retry.
     pub(crate) fn find_savepoint(&self, name: &str) -> Result<usize, SqlError> {
         self.attempt.savepoints.iter().rposition(|(known, _)| known == name).ok_or_else(|| {
+            if matches!(self.journal.lost(), Some(Lost::Changed | Lost::PassedOver | Lost::Interrupted)) {
+                return SqlError::conflict("the transaction was rolled back with all of its savepoints")
+                    .with_hint("Run the transaction again from its beginning.");
+            }
             SqlError::new(
                 SqlState::INVALID_SAVEPOINT_SPECIFICATION,
                 format!("savepoint \"{name}\" does not exist"),
