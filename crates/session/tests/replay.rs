@@ -682,6 +682,7 @@ async fn read_committed_repeats_the_reads_after_a_lock_and_those_with_effects() 
         ("declare c cursor for select b from t order by a", "fetch c"),
         ("select 1", "select set_config('app.seen', b::text, false) from t where a = 1"),
         ("select 1", "select note(b) from t where a = 1"),
+        ("select note(b) is null from t where a = 1", "select current_setting('app.seen')"),
         ("select 1", "select nextval('s') * 0 + b from t where a = 1"),
     ] {
         block.run("begin isolation level read committed").await;

@@ -77,7 +77,7 @@ pub struct Settings {
 }
 
 /// A point to go back to.
-#[derive(Clone, Debug)]
+#[derive(Clone, PartialEq, Eq, Debug)]
 pub struct SettingsMark {
     session: Arc<Layer>,
     local: Arc<Layer>,

@@ -140,7 +140,7 @@ impl Session {
                         portals,
                         answer,
                         ending,
-                        is_loose_read: false,
+                        loose_under: None,
                     };
                     self.client.record(
                         &mut self.txn,
@@ -317,7 +317,7 @@ impl Client {
 
     fn push_step(&mut self, txn: &mut Txn, mut step: Step) {
         step.drawn.iter_mut().for_each(meridian_services::sequences::Drawn::show);
-        step.is_loose_read = txn.is_loose_read(&step.request);
+        step.loose_under = txn.is_loose_read(&step.request).then(|| self.settings.lock().mark());
         txn.count_written_locks();
         // An implicit transaction keeps its journal, because a later write replays its reads.
         if txn.attempt.kv_read_only && txn.is_explicit() {

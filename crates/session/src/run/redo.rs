@@ -331,7 +331,8 @@ impl Session {
                 let result = self.repeat(step, &mut digest).await;
                 let (answer, weakest) =
                     (digest.finish(&result), self.client.shared.server.cluster.weakest_isolation());
-                if !self.txn.is_repeated(step, result, answer, weakest, &self.client.clock)? {
+                let settings = self.client.settings.lock().mark();
+                if !self.txn.is_repeated(step, result, answer, weakest, &settings, &self.client.clock)? {
                     return Ok(false);
                 }
             }

@@ -18,6 +18,7 @@ use meridian_exec::is_retry;
 use meridian_services::advisory::LockCounts;
 use meridian_services::copied::Copied;
 use meridian_services::sequences::Drawn;
+use meridian_services::settings::SettingsMark;
 use smallvec::SmallVec;
 
 use crate::api::RowDescription;
@@ -84,8 +85,8 @@ pub(crate) struct Step {
     /// The digest of the step's answer; `None` for a lone statement whose commit is expected at once.
     pub(crate) answer: Option<u64>,
     pub(crate) ending: Ending,
-    /// [`Txn::is_loose_read`](super::Txn::is_loose_read), as of the step's first answer.
-    pub(crate) is_loose_read: bool,
+    /// The settings of a [loose read](super::Txn::is_loose_read), as of its first answer. `None` for other steps.
+    pub(crate) loose_under: Option<SettingsMark>,
 }
 
 /// How a step ended.
@@ -375,7 +376,7 @@ mod tests {
             portals: 0,
             answer: None,
             ending: Ending::Done,
-            is_loose_read: false,
+            loose_under: None,
         }
     }
 

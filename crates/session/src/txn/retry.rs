@@ -6,6 +6,7 @@ use std::time::Duration;
 use meridian_datum::{SqlError, SqlState};
 use meridian_kv_api::{KvTxn, Reads};
 use meridian_plan::session::Isolation;
+use meridian_services::settings::SettingsMark;
 use meridian_types::TxnId;
 use rand::Rng;
 use rand::rngs::StdRng;
@@ -107,6 +108,7 @@ impl Txn {
         result: Result<Flow, SqlError>,
         answer: u64,
         weakest: Isolation,
+        settings: &SettingsMark,
         clock: &StatementClock,
     ) -> Result<bool, SqlError> {
         let ending = Ending::of(&result);
@@ -119,8 +121,10 @@ impl Txn {
             Err(e) if ending == Ending::Interrupted => return Err(e),
             _ => {}
         }
-        let may_differ =
-            step.is_loose_read && self.modes.reads(weakest) == Reads::Statement && !self.writes.binds_reads;
+        // An earlier step may have copied rows into a setting. That outlasts the read, so the client may rely on it.
+        let may_differ = step.loose_under.as_ref() == Some(settings)
+            && self.modes.reads(weakest) == Reads::Statement
+            && !self.writes.binds_reads;
         let is_same = ending == step.ending && (step.answer == Some(answer) || may_differ);
         if let (false, Request::Run(call)) = (is_same, &step.request) {
             self.note_stale(call, clock.started);
