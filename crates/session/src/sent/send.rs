@@ -223,8 +223,9 @@ impl Request {
             let mut line =
                 Line { shared, locks, node: self.node, key, sent, max_ts: Timestamp::ZERO, passed: 0 };
             // The visit enforces the timeout of each statement. This one ends a wait for a visit that is silent.
+            // One of several statements may raise the timeout of the next, so only `REPLY_WITHIN` ends their wait.
             let timeout = session.client.settings.effective().statement_timeout;
-            session.client.cancel.set_timeout(timeout.map(|each| each * self.plans.len() as u32));
+            session.client.cancel.set_timeout(timeout.filter(|_| self.plans.len() == 1));
             let (begun, start, errand) =
                 (session.client.clock.begin_run(), sink.position(), self.errand(&session.client));
             // Only the visit's ending tells which of the values are left.

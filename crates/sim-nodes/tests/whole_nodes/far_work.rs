@@ -98,7 +98,15 @@ fn waits_outlast_calls_and_can_be_cancelled(globe: &mut Globe, america: &Sql) ->
     globe.pass(7_000);
     globe.run(&europe, "COMMIT")?;
     globe.receive(waiting)?;
-    expect(globe, america, "SELECT n FROM bin WHERE id = 41", "2")
+    expect(globe, america, "SELECT n FROM bin WHERE id = 41", "2")?;
+    // A query string lifts its own timeout.
+    globe.run(&europe, &format!("BEGIN; {update}"))?;
+    globe.run(america, "SET statement_timeout = 3000")?;
+    let waiting = globe.send(america, &format!("SET statement_timeout = 0; {update}"));
+    globe.pass(7_000);
+    globe.run(&europe, "COMMIT")?;
+    globe.receive(waiting)?;
+    expect(globe, america, "SELECT n FROM bin WHERE id = 41", "4")
 }
 
 /// The cut takes the request, or else the answer.
