@@ -59,6 +59,20 @@ async fn a_prepared_statement_runs_with_parameters() {
 }
 
 #[tokio::test]
+async fn a_failed_block_does_not_move_a_held_cursor() {
+    let world = World::new().await;
+    let mut s = table(&world).await;
+    simple(&mut s, "declare c cursor with hold for select a from t order by a").await;
+    simple(&mut s, "begin; select 1 / 0").await;
+    let mut sink = TextSink::default();
+    let error = error_text(&s.execute("c", 1, &mut sink).await.unwrap_err());
+    assert!(error.contains("25P02"), "{error}");
+    s.sync(&mut sink).await.unwrap();
+    simple(&mut s, "rollback").await;
+    assert_eq!(simple(&mut s, "fetch c").await, "[a]\n1\nFETCH 1\n");
+}
+
+#[tokio::test]
 async fn a_portal_outlives_its_statement() {
     let world = World::new().await;
     let mut s = table(&world).await;

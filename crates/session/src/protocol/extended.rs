@@ -347,7 +347,7 @@ impl Session {
         };
         self.client.watch_execute(portal.prepared.text());
         self.client.begin_statement(portal.prepared.text().clone());
-        if !matches!(portal.state, PortalState::New) && self.txn.is_failed() && !portal.is_held_over() {
+        if !matches!(portal.state, PortalState::New) && self.txn.is_failed() {
             self.portals.insert(name, portal);
             return Err(in_failed_transaction());
         }
