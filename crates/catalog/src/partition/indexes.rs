@@ -1,7 +1,7 @@
 //! Which index of a partition belongs to which of its parent's.
 //!
 //! That usually follows from their form. An index that was made with `ONLY` has no parts until they are attached, and of
-//! two equal indexes a user may attach either. So [`Hint::Parts`] lists the exceptions.
+//! two equal indexes a user may attach either, or one that differs a little. So [`Hint::Parts`] lists the exceptions.
 
 use std::collections::BTreeMap;
 
@@ -36,10 +36,10 @@ impl CatalogSnapshot {
 }
 
 impl TableDesc {
-    /// Makes the index `own` of a partition a part of `index`. Returns `false` if their definitions differ.
+    /// Makes the index `own` of a partition a part of `index`. Returns `false` if it cannot stand for that.
     pub fn attach_index(&mut self, index: IndexId, partition: &TableDesc, own: IndexId) -> bool {
         let (Some(whole), Some(part)) = (self.index(index), partition.index(own)) else { return false };
-        if !is_alike((&*self, whole), (partition, part)) {
+        if !can_be_part((&*self, whole), (partition, part)) {
             return false;
         }
         let pairs = |parent: &TableDesc| -> BTreeMap<u32, u32> {
@@ -101,30 +101,33 @@ pub(super) fn belonging<'t>(parent: &TableDesc, partition: &'t TableDesc) -> Vec
 
 /// Whether two indexes are the same but for their tables and their names.
 fn is_alike((a, one): (&TableDesc, &IndexDesc), (b, other): (&TableDesc, &IndexDesc)) -> bool {
+    let order =
+        |i: &IndexDesc| -> Vec<_> { i.columns.iter().map(|c| (c.direction, c.nulls_apart)).collect() };
+    one.constraint_oid.is_some() == other.constraint_oid.is_some()
+        && (one.id == IndexId::PRIMARY) == (other.id == IndexId::PRIMARY)
+        && order(one) == order(other)
+        && can_be_part((a, one), (b, other))
+}
+
+/// Whether an index of a partition may be attached to one of its parent. As in PostgreSQL, it may have another order, and
+/// may belong to a constraint that the parent's lacks.
+fn can_be_part((a, whole): (&TableDesc, &IndexDesc), (b, part): (&TableDesc, &IndexDesc)) -> bool {
     let key = |t: &TableDesc, i: &IndexDesc| -> Vec<_> {
         i.columns
             .iter()
-            .map(|c| {
-                (
-                    t.part_name(t.ordinal(c.column)),
-                    c.direction,
-                    c.class,
-                    c.nulls_apart,
-                    c.collation.map(|c| c.oid),
-                )
-            })
+            .map(|c| (t.part_name(t.ordinal(c.column)), c.class, c.collation.map(|c| c.oid)))
             .collect()
     };
     let stored = |t: &TableDesc, i: &IndexDesc| -> Vec<_> {
         i.storing.iter().map(|c| t.part_name(t.ordinal(*c))).collect()
     };
-    one.unique == other.unique
-        && one.excluded == other.excluded
-        && one.nulls_equal == other.nulls_equal
-        && one.method == other.method
-        && one.constraint_oid.is_some() == other.constraint_oid.is_some()
-        && (one.id == IndexId::PRIMARY) == (other.id == IndexId::PRIMARY)
-        && one.predicate == other.predicate
-        && key(a, one) == key(b, other)
-        && stored(a, one) == stored(b, other)
+    whole.unique == part.unique
+        && whole.excluded == part.excluded
+        && whole.nulls_equal == part.nulls_equal
+        && whole.method == part.method
+        && (whole.constraint_oid.is_none() || part.constraint_oid.is_some())
+        && (whole.id != IndexId::PRIMARY || part.id == IndexId::PRIMARY)
+        && whole.predicate == part.predicate
+        && key(a, whole) == key(b, part)
+        && stored(a, whole) == stored(b, part)
 }

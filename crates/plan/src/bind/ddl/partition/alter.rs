@@ -481,7 +481,10 @@ impl DdlBinder<'_> {
                     .with_hint(format!("You can drop index {} instead.", index.name)));
             }
             for partition in snapshot.partition_tree(table.id) {
-                let own = self.index_below(table, *id, partition);
+                // A constraint of the partition keeps its index.
+                let is_plain =
+                    |own: &IndexId| partition.index(*own).is_some_and(|i| i.constraint_oid.is_none());
+                let own = self.index_below(table, *id, partition).filter(is_plain);
                 let own = own.filter(|own| !all.iter().any(|(t, i)| t.id == partition.id && i == own));
                 all.extend(own.map(|own| (partition.clone(), own)));
             }
