@@ -13,10 +13,12 @@ use meridian_types::Key;
 use rpds::RedBlackTreeSetSync;
 
 use super::apply::names_of;
+use super::scope::database_of;
 use super::{
     CatalogChange, CatalogError, CatalogStore, Descriptor, Holds, ObjectKind, corrupt, descriptor_key,
 };
-use crate::descriptor::TableDesc;
+use crate::descriptor::{DatabaseDesc, TableDesc};
+use crate::extensions::{EXTENSIONS, Extension};
 use crate::ids::{DatabaseId, ObjectId, SchemaId, TableId};
 use crate::notes::Part;
 use crate::object::Object;
@@ -34,6 +36,10 @@ enum Claim {
     Closes(u32),
     /// Puts something into a schema or a database.
     Enters(u32),
+    /// Drops an extension of a database.
+    Uninstalls(u32, &'static str),
+    /// Begins to use an extension of a database.
+    Employs(u32, &'static str),
     /// Takes or frees a stored name below a parent.
     Name(u32, String),
     /// Creates, changes or drops a role.
@@ -60,6 +66,7 @@ impl Claim {
         let (space, id, name): (u64, u32, &str) = match self {
             Claim::Changes(id) | Claim::Needs(id) => (1, *id, ""),
             Claim::Closes(id) | Claim::Enters(id) | Claim::Refers(id) | Claim::Empties(id) => (2, *id, ""),
+            Claim::Uninstalls(id, extension) | Claim::Employs(id, extension) => (2, *id, *extension),
             Claim::Name(parent, name) => (3, *parent, name),
             Claim::Role(name) => (4, 0, name),
             Claim::Reshapes(id) | Claim::Loads(id) => (5, *id, ""),
@@ -176,7 +183,12 @@ impl Claims {
         let fits = |c: &&Claim| {
             matches!(
                 c,
-                Claim::Needs(_) | Claim::Enters(_) | Claim::Loads(_) | Claim::Misses(_) | Claim::Empties(_)
+                Claim::Needs(_)
+                    | Claim::Enters(_)
+                    | Claim::Employs(..)
+                    | Claim::Loads(_)
+                    | Claim::Misses(_)
+                    | Claim::Empties(_)
             ) == is_shared
         };
         let keys: Vec<Key> = self.0.iter().filter(fits).map(Claim::key).collect();
@@ -205,6 +217,8 @@ impl Claims {
             Claim::Needs(id) => has(Claim::Changes(id)),
             Claim::Closes(id) => has(Claim::Enters(id)) || has(Claim::Needs(id)),
             Claim::Enters(id) => has(Claim::Closes(id)),
+            Claim::Uninstalls(id, extension) => has(Claim::Employs(id, extension)),
+            Claim::Employs(id, extension) => has(Claim::Uninstalls(id, extension)),
             Claim::Refers(id) => has(Claim::Empties(id)),
             Claim::Empties(id) => has(Claim::Refers(id)),
             Claim::Name(..) | Claim::Role(_) => has(other),
@@ -278,6 +292,7 @@ fn claims_of(
     for reference in references(new).into_iter().filter(|r| !known.contains(r)) {
         let further = new.map(|new| relied_on_through(reference, new, catalog)).unwrap_or_default();
         claims.extend(further.into_iter().chain([reference.to.0]).map(|to| Claim::Needs(to.0)));
+        claims.extend(new.and_then(|user| employed(reference, user, catalog)));
     }
     // A field is selected by its name, from a value whose type the descriptor may have referred to for long.
     let selected = field_selections(old);
@@ -298,8 +313,32 @@ fn claims_of(
     if let (Some(Descriptor::Database(_) | Descriptor::Schema(_)), None) = (old, new) {
         claims.push(Claim::Closes(id));
     }
+    if let (Some(Descriptor::Database(old)), Some(Descriptor::Database(new))) = (old, new) {
+        claims.extend(extension_claims(old, new));
+    }
     claims.extend(partition_claims(live_table(old), live_table(new), catalog));
     claims
+}
+
+/// The claims of creating, moving and dropping extensions. They have no descriptors: their database lists them.
+fn extension_claims(old: &DatabaseDesc, new: &DatabaseDesc) -> Vec<Claim> {
+    let claim = |extension: &Extension| {
+        let [before, after] =
+            [old, new].map(|database| database.notes.extensions.get(extension.name).copied());
+        match after {
+            _ if before == after => None,
+            Some(schema) => Some(Claim::Enters(schema.0)),
+            None => Some(Claim::Uninstalls(new.id.0, extension.name)),
+        }
+    };
+    EXTENSIONS.iter().filter_map(claim).collect()
+}
+
+/// The claim of a new reference of `user`, if it leads into an extension.
+fn employed(reference: Reference, user: &Descriptor, catalog: &CatalogSnapshot) -> Option<Claim> {
+    let object = meridian_datum::extension_with(reference.to.0.0)?;
+    let extension = EXTENSIONS.iter().find(|extension| extension.object == object)?;
+    Some(Claim::Employs(database_of(user, catalog)?.0, extension.name))
 }
 
 /// The stored expressions that may select a field, as `(address).city` does.

@@ -41,7 +41,7 @@ impl AutonomyScope {
 }
 
 /// `None` within a schema that the same changes create. That schema's own change names the database.
-fn database_of(descriptor: &Descriptor, catalog: &CatalogSnapshot) -> Option<DatabaseId> {
+pub(super) fn database_of(descriptor: &Descriptor, catalog: &CatalogSnapshot) -> Option<DatabaseId> {
     match descriptor {
         Descriptor::Database(database) => Some(database.id),
         Descriptor::Schema(schema) => Some(schema.database),

@@ -228,6 +228,32 @@ async fn a_schema_that_has_changed_is_looked_at_again() {
 }
 
 /// What a node knows that reads only what has changed is what one knows that reads everything.
+/// Checks that of two changes, which are planned on the same catalog, each overtakes the other.
+async fn assert_exclusive(setup: &[CatalogChange], one: &CatalogChange, other: &CatalogChange) {
+    for (first, second) in [(one, other), (other, one)] {
+        let kv = booted().await;
+        change(&kv, setup.to_vec()).await.unwrap();
+        let base = load(&kv).await;
+        change(&kv, vec![first.clone()]).await.unwrap();
+        let checked = Claims::of(std::slice::from_ref(second), &base).check(&base, &load(&kv).await);
+        assert!(matches!(checked, Err(CatalogError::Overtaken { .. })), "{checked:?}");
+    }
+}
+
+#[tokio::test]
+async fn an_extension_conflicts_with_changes_of_its_schema_and_its_users() {
+    let bare = (**load(&booted().await).await.database_by_id(DEFAULT_DATABASE).unwrap()).clone();
+    let mut extended = bare.clone();
+    extended.notes.extensions.insert("hstore".to_owned(), APP);
+    let (add, remove) = (CatalogChange::ReplaceDatabase(extended), CatalogChange::ReplaceDatabase(bare));
+    assert_exclusive(&[app()], &add, &CatalogChange::DropSchema(APP)).await;
+
+    let hstore = crate::extensions::EXTENSIONS.iter().find(|e| e.name == "hstore").unwrap();
+    let mut user = log();
+    user.columns[0].ty = crate::extensions::types_of(hstore).next().unwrap().clone();
+    assert_exclusive(&[app(), add], &remove, &create(user)).await;
+}
+
 #[tokio::test]
 async fn changes_are_read_by_themselves() {
     let kv = filled().await;
