@@ -201,6 +201,12 @@ impl TableStatistics {
         is_same
     }
 
+    /// Makes plans decode the values again, because a label of their type may have another name.
+    pub(crate) fn forget_decoded(&mut self) {
+        let combined = self.combinations.iter_mut().flatten().map(|(_, kept)| kept);
+        self.columns.values_mut().chain(combined).for_each(|kept| kept.decoded = OnceLock::new());
+    }
+
     /// Changes whenever ANALYZE stores the statistics of columns.
     pub fn revision(&self) -> u64 {
         self.revision

@@ -203,6 +203,11 @@ impl CatalogSnapshot {
             if self.tables.contains_key(&TableId(id)) {
                 let table = self.tables.get_mut(&TableId(id)).expect("it was just seen");
                 self.types.resolve_table(Arc::make_mut(table));
+                if table.columns.iter().any(|column| column.ty.user_type().is_some())
+                    && let Some(known) = self.statistics.get_mut(&TableId(id))
+                {
+                    Arc::make_mut(known).forget_decoded();
+                }
                 self.revisions.set(id, stamp);
             } else if self.object(ObjectId(id)).is_some_and(names_user_type) {
                 self.types.resolve_object(self.objects.get_mut(&ObjectId(id)).expect("it was just seen"));
