@@ -11,8 +11,13 @@ use meridian_datum::{Batch, Datum, Result, SqlError};
 use meridian_kv_api::KvTxn;
 use meridian_types::Timestamp;
 
+use super::postponed::Postponed;
+use super::sql::Rows;
 use super::steps::Run;
 use crate::run::Execution;
+
+/// How many rows PostgreSQL fetches for a loop over a query: first, and each time after that.
+const PREFETCH: (usize, usize) = (10, 50);
 
 /// A query that may have more rows.
 pub struct Rest {
@@ -46,16 +51,32 @@ pub(super) struct Feed {
     rest: Option<Box<Rest>>,
     /// Waits for the loop, so that no handler inside the loop catches it.
     error: Option<SqlError>,
+    /// What `rows` still lack. A query with effects has run to its end, so it has left no batches.
+    postponed: Option<Box<Postponed>>,
+    /// How many of the next rows lack nothing.
+    complete: usize,
+    /// How many rows the next fetch completes, and each one after it.
+    fetched: (usize, usize),
 }
 
 impl Feed {
-    pub(super) fn new(rows: Vec<Vec<Datum>>, mut rest: Option<Box<Rest>>) -> Feed {
+    /// Takes the rows out of a query's result.
+    pub(super) fn new(result: &mut Rows, mut rest: Option<Box<Rest>>, prefetches: bool) -> Feed {
         let batches = rest.as_mut().and_then(|rest| rest.first.take()).into_iter().collect();
-        Feed { rows: rows.into_iter(), batches, at: 0, rest, error: None }
+        let (rows, postponed) = (std::mem::take(&mut result.rows).into_iter(), result.postponed.take());
+        let fetched = if prefetches { PREFETCH } else { (1, 1) };
+        Feed { rows, batches, at: 0, rest, error: None, postponed, complete: 0, fetched }
+    }
+
+    /// How many rows to [complete](Run::complete_rows) before the next one is taken, if any.
+    pub(super) fn due(&mut self) -> Option<usize> {
+        let is_due = self.postponed.is_some() && self.complete == 0;
+        is_due.then(|| std::mem::replace(&mut self.fetched.0, self.fetched.1))
     }
 
     pub(super) async fn next(&mut self) -> Result<Option<Vec<Datum>>> {
         if let Some(row) = self.rows.next() {
+            self.complete = self.complete.saturating_sub(1);
             return Ok(Some(row));
         }
         loop {
@@ -92,6 +113,21 @@ impl Feed {
 }
 
 impl Run<'_, '_> {
+    /// Makes the postponed calls for so many of the rows that a loop has yet to visit.
+    pub(super) async fn complete_rows(&mut self, feed: usize, count: usize) -> Result<()> {
+        let Some(postponed) = self.feeds[feed].postponed.clone() else { return Ok(()) };
+        let mut memory = self.host.statement().memory.reservation();
+        for at in self.feeds[feed].complete..count.min(self.feeds[feed].rows.len()) {
+            let mut row = std::mem::take(&mut self.feeds[feed].rows.as_mut_slice()[at]);
+            self.complete_row(&postponed, &mut row).await?;
+            memory.grow(row.iter().map(Datum::heap_size).sum())?;
+            let own = &mut self.feeds[feed];
+            own.rows.as_mut_slice()[at] = row;
+            own.complete = at + 1;
+        }
+        Ok(())
+    }
+
     /// Reads the queries of the running loops and cursors to their ends.
     pub(super) async fn read_ahead(&mut self) -> Result<()> {
         if self.open_query.is_some() {

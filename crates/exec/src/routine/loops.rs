@@ -66,7 +66,7 @@ impl<'h, 'b> Run<'h, 'b> {
                 self.numbers(label, variable, bounds, steps).await
             }
             Over::Rows { targets, source } => {
-                let rows = self.source(source, Wanted::AsAsked).await?;
+                let mut rows = self.source(source, Wanted::AsAsked).await?;
                 if !rows.has_rows {
                     return Err(SqlError::new(
                         SqlState::SYNTAX_ERROR,
@@ -79,7 +79,7 @@ impl<'h, 'b> Run<'h, 'b> {
                     Box::pin(self.put_row(targets, RowValue { fields: rows.fields.clone(), values })).await?;
                 }
                 let writes = usize::from(rows.are_of_write());
-                let feed = Feed::new(rows.rows, self.rest.take());
+                let feed = Feed::new(&mut rows, self.rest.take(), self.host.is_atomic());
                 self.writing_loops += writes;
                 let done = self.rows(label, targets, (rows.fields, feed), None, steps).await;
                 self.writing_loops -= writes;
@@ -87,7 +87,7 @@ impl<'h, 'b> Run<'h, 'b> {
             }
             Over::Cursor { variable, cursor, arguments } => {
                 let mut rows = Box::pin(self.bound_rows(cursor, arguments, Wanted::AsAsked)).await?;
-                let feed = Feed::new(std::mem::take(&mut rows.rows), self.rest.take());
+                let feed = Feed::new(&mut rows, self.rest.take(), false);
                 let (rows, _) = apart(rows);
                 self.frame.enter(label.unwrap_or(""));
                 let cursor = Box::pin(self.open_for_loop(cursor, rows.scan)).await?;
@@ -246,7 +246,11 @@ impl<'h, 'b> Run<'h, 'b> {
         steps: &'b [Step],
     ) -> Result<Flow> {
         let (feed, mut runs, mut end) = (self.feeds.len() - 1, false, Flow::Next);
-        while let Some(mut values) = self.feeds[feed].next().await? {
+        loop {
+            if let Some(count) = self.feeds[feed].due() {
+                Box::pin(self.complete_rows(feed, count)).await?;
+            }
+            let Some(mut values) = self.feeds[feed].next().await? else { break };
             if let Some(cursor) = cursor {
                 let (key, scan) = (values.split_off(fields.len()), cursor.place.lock().scan.clone());
                 if scan.is_some_and(|scan| scan.skips(self.host.statement(), &key)) {

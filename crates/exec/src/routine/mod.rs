@@ -91,9 +91,9 @@ pub enum Wanted {
     All,
     /// No more than so many.
     First(usize),
-    /// The rows that a loop gets to.
+    /// The rows that a loop gets to. Calls with effects wait until their row is fetched.
     AsAsked,
-    /// Like `AsAsked`, for OPEN. Calls with effects wait for the FETCH of their row.
+    /// Like `AsAsked`, for OPEN. Calls with effects wait for their row also where a loop's would not.
     AsFetched,
 }
 
@@ -131,6 +131,16 @@ pub trait Host: Send {
 
     /// Forgets the last mark.
     async fn keep(&mut self) -> Result<()>;
+
+    /// `true` if the routine runs within a statement or a block, whose transaction it can't end.
+    fn is_atomic(&self) -> bool {
+        true
+    }
+
+    /// `true` if [`Host::end`] is allowed at this place.
+    fn may_end(&self) -> bool {
+        false
+    }
 
     /// `COMMIT` or `ROLLBACK` in a procedure.
     async fn end(&mut self, commits: bool, chain: bool) -> Result<()>;

@@ -1,12 +1,13 @@
-//! Calls with effects in the select list of a cursor. As in PostgreSQL, each is made when its row is fetched.
+//! Calls with effects in the select list of a cursor or a loop. As in PostgreSQL, each is made when its row is fetched.
 //!
-//! OPEN runs the rest of the query, so the rows are those of its snapshot. The column of a postponed expression holds
+//! The rest of the query runs at once, so the rows are those of its snapshot. The column of a postponed expression holds
 //! the expression's inputs until then.
 
 use std::sync::Arc;
 
+use meridian_catalog::RoutineVolatility;
 use meridian_datum::{DataType, Datum, Result, SqlError};
-use meridian_plan::{Expr, Operator, PlannedStatement, StatementPlan};
+use meridian_plan::{CommandTag, Expr, Operator, PlannedStatement, StatementPlan};
 use parking_lot::Mutex;
 
 use super::steps::Run;
@@ -23,27 +24,49 @@ pub(super) struct Postponed {
 }
 
 impl Postponed {
-    /// Takes the expressions with effects out of a query's select list. `None` if it has none that can wait.
+    /// Takes the volatile expressions out of a query's select list. `None` if they have no effects, or can't wait.
     pub(super) fn split(
         planned: &PlannedStatement,
         params: &[Datum],
     ) -> Option<(PlannedStatement, Postponed)> {
         let StatementPlan::Query(plan) = &planned.plan else { return None };
         let Operator::Project { exprs, .. } = &plan.op else { return None };
-        let mut calls = exprs.iter().filter(|e| e.has_effects()).peekable();
-        if calls.peek().is_none() || calls.any(Expr::has_subquery) {
+        let is_shared = |e: &Expr| matches!(e, Expr::Shared { id, .. } if *id >= Expr::SHARED_BY_LIST);
+        let is_tied = |e: &Expr| e.is_volatile() && (e.has_subquery() || e.any(&mut |part| is_shared(part)));
+        if !exprs.iter().any(Expr::has_effects) || exprs.iter().any(is_tied) {
             return None;
         }
         let (mut rest, mut postponed) = (planned.clone(), Vec::new());
         let StatementPlan::Query(plan) = &mut rest.plan else { return None };
         let Operator::Project { exprs, .. } = &mut plan.op else { return None };
-        for (at, e) in exprs.iter_mut().enumerate().filter(|(_, e)| e.has_effects()) {
+        for (at, e) in exprs.iter_mut().enumerate().filter(|(_, e)| e.is_volatile()) {
             let mut inputs = Vec::new();
             take_inputs(e, params, &mut inputs);
             postponed.push((at, std::mem::replace(e, Expr::Row(inputs))));
             Arc::make_mut(&mut plan.types)[at] = DataType::Record;
         }
         Some((rest, Postponed { exprs: postponed.into(), rows: Arc::default(), count: 0 }))
+    }
+
+    /// `true` if a loop's query gives the same values when its calls wait, and so come after all its other work and
+    /// after the loop's own writes.
+    pub(super) fn suits_loop(planned: &PlannedStatement) -> bool {
+        let StatementPlan::Query(plan) = &planned.plan else { return false };
+        let Operator::Project { input, exprs } = &plan.op else { return false };
+        let would_notice = |e: &Expr| {
+            e.any(&mut |part| match part {
+                Expr::Session { function, .. } => !function.is_volatile(),
+                Expr::Routine { routine, .. } => {
+                    routine.desc.volatility == RoutineVolatility::Stable && e.is_volatile()
+                }
+                _ => false,
+            })
+        };
+        (planned.has_effects || planned.writes_by_calls)
+            && planned.tag == CommandTag::Select
+            && !planned.writes_in_with
+            && !input.has_effects()
+            && !exprs.iter().any(would_notice)
     }
 
     fn push(&mut self, row: Vec<Datum>) {
@@ -77,6 +100,19 @@ fn take_inputs(e: &mut Expr, params: &[Datum], inputs: &mut Vec<Expr>) {
 }
 
 impl Run<'_, '_> {
+    /// Replaces the inputs in a row by the values of the postponed expressions.
+    pub(super) async fn complete_row(&mut self, postponed: &Postponed, row: &mut [Datum]) -> Result<()> {
+        self.read_ahead().await?;
+        self.is_stale = true;
+        for (at, e) in postponed.exprs.iter() {
+            let Datum::Record(inputs) = std::mem::take(&mut row[*at]) else {
+                return Err(SqlError::internal("the inputs of a postponed expression are a row"));
+            };
+            row[*at] = self.host.compute(e, Row::Values(&inputs)).await?;
+        }
+        Ok(())
+    }
+
     /// Computes the postponed expressions of a cursor's first rows.
     pub(super) async fn compute_postponed(&mut self, name: &str, count: usize) -> Result<()> {
         while let Some((mut postponed, mut row)) = self.cursors(|cursors| {
@@ -84,14 +120,7 @@ impl Run<'_, '_> {
             let postponed = cursor.postponed.clone().filter(|postponed| postponed.count < count)?;
             cursor.row_as_read(postponed.count).map(|row| (postponed, row))
         }) {
-            self.read_ahead().await?;
-            self.is_stale = true;
-            for (at, e) in postponed.exprs.iter() {
-                let Datum::Record(inputs) = std::mem::take(&mut row[*at]) else {
-                    return Err(SqlError::internal("the inputs of a postponed expression are a row"));
-                };
-                row[*at] = self.host.compute(e, Row::Values(&inputs)).await?;
-            }
+            self.complete_row(&postponed, &mut row).await?;
             self.hold(std::slice::from_ref(&row))?;
             postponed.push(row);
             self.cursors(|cursors| {

@@ -29,7 +29,7 @@ pub(super) struct Rows {
     pub(super) has_rows: bool,
     /// See [`Outcome::scan`].
     pub(super) scan: Option<Arc<CursorScan>>,
-    /// For [`Wanted::AsFetched`], the expressions that the rows still lack.
+    /// For a cursor or a loop, the expressions that the rows still lack.
     pub(super) postponed: Option<Box<Postponed>>,
 }
 
@@ -103,8 +103,9 @@ impl<'h, 'b> Run<'h, 'b> {
         }
         let custom = self.custom_plan(query, &params)?;
         let query = custom.as_ref().map_or(query, |custom| &custom.query);
-        let split =
-            (wanted == Wanted::AsFetched).then(|| Postponed::split(&query.planned, &params)).flatten();
+        let postpones =
+            wanted == Wanted::AsFetched || wanted == Wanted::AsAsked && Postponed::suits_loop(&query.planned);
+        let split = postpones.then(|| Postponed::split(&query.planned, &params)).flatten();
         let (opening, postponed) =
             split.map(|(rest, calls)| (Box::new(query.with_plan(rest)), Box::new(calls))).unzip();
         let query = opening.as_deref().unwrap_or(query);

@@ -538,6 +538,12 @@ impl<'h, 'b> Run<'h, 'b> {
                     return Err(SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message));
                 }
                 self.read_ahead().await?;
+                if self.host.may_end() {
+                    // The calls of the loops' queries belong to the transaction that ends.
+                    for feed in 0..self.feeds.len() {
+                        Box::pin(self.complete_rows(feed, usize::MAX)).await?;
+                    }
+                }
                 self.host.end(*commits, *chain).await?;
                 self.is_stale = true;
             }

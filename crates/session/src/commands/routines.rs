@@ -245,20 +245,26 @@ impl Host for TopLevel<'_> {
         self.session.client.release_mark(&mut self.session.txn, MARK)
     }
 
+    fn is_atomic(&self) -> bool {
+        self.is_atomic || self.session.txn.is_block()
+    }
+
+    fn may_end(&self) -> bool {
+        !self.is_atomic() && self.session.txn.attempt.savepoints.is_empty()
+    }
+
     async fn end(&mut self, commits: bool, chain: bool) -> Result<(), SqlError> {
         let refused =
             |message: &'static str| Err(SqlError::new(SqlState::INVALID_TRANSACTION_TERMINATION, message));
-        let session = &mut *self.session;
-        let t = &session.txn;
-        if t.is_block() || self.is_atomic {
-            return refused("invalid transaction termination");
-        }
-        if !t.attempt.savepoints.is_empty() {
+        if !self.may_end() {
             return refused(match commits {
+                _ if self.is_atomic() => "invalid transaction termination",
                 true => "cannot commit while a subtransaction is active",
                 false => "cannot roll back while a subtransaction is active",
             });
         }
+        let session = &mut *self.session;
+        let t = &session.txn;
         session.client.view.stay()?;
         // These effects last like a commit, because the next transaction no longer knows of them.
         let has_committed = commits
