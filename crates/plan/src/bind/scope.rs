@@ -197,6 +197,10 @@ impl Binder<'_> {
                 }
             }
             if let Some((c, t)) = found {
+                let is_variable = s.parent.is_none() && matches!(c.expr, Expr::Param { .. });
+                if is_variable && self.row_precedes_variable(scope, name, position)? {
+                    return Ok(None);
+                }
                 match self.ctx.variables.1 {
                     Conflict::Column => {}
                     conflict => match s.parent.and_then(|parent| parent.variable(name)) {
@@ -225,6 +229,23 @@ impl Binder<'_> {
             level = s.parent;
         }
         Ok(None)
+    }
+
+    /// `true` if a variable's name means the whole row of a table in FROM, which conflicts with it as a column does.
+    fn row_precedes_variable(&self, scope: &Scope<'_>, name: &str, position: u32) -> Result<bool> {
+        let levels = std::iter::successors(Some(scope), |s| s.parent).filter(|s| s.parent.is_some());
+        let is_table = levels.flat_map(|s| &s.from.tables).any(|t| *t.alias == *name && !t.invisible);
+        // A body that is stored as text keeps its meaning. Others have a star behind a whole row.
+        if !is_table || self.resolver.own_body().is_some() {
+            return Ok(false);
+        }
+        match self.ctx.variables.1 {
+            Conflict::Column => Ok(true),
+            // Earlier releases took the variable, and their programs run under 15.
+            Conflict::Error if self.postgres_version().is_18() => Err(ambiguous(name, position)
+                .with_detail("It could refer to either a PL/pgSQL variable or a table column.")),
+            Conflict::Error | Conflict::Variable => Ok(false),
+        }
     }
 
     fn note_ref(&mut self, column: &ScopeColumn, table: &ScopeTable, position: u32) {
