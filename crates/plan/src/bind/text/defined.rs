@@ -34,9 +34,10 @@ impl<'q> Writer<'_, 'q> {
             });
             let node = self.argument(arg, ty)?;
             nodes.push(match name {
-                Some(name) => {
-                    Node::Syntax(vec![Piece::Text(format!("{} => ", quote_ident(&name))), Piece::Node(node)])
-                }
+                Some(name) => Node::Syntax(vec![
+                    Piece::Text(format!("{} => ", quote_ident(&name))),
+                    Piece::Argument(node),
+                ]),
                 None => node,
             });
         }

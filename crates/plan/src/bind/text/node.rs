@@ -49,6 +49,8 @@ pub(super) struct Window<'q> {
 pub(super) enum Piece<'q> {
     Text(String),
     Node(Node<'q>),
+    /// An argument of a call. It shows an implied cast, without which the text could choose another overload.
+    Argument(Node<'q>),
     /// Words on a new line, with the changes of the indentation before and after them.
     Line(&'static str, i32, i32),
     OrderBy(Vec<Key<'q>>),
@@ -522,6 +524,7 @@ impl<'q> Writer<'_, 'q> {
                 Ok(())
             }
             Piece::Node(node) => self.node(node, false),
+            Piece::Argument(node) => self.node(node, true),
             Piece::Line(words, before, after) => {
                 self.key_word(words, *before, *after, 0);
                 Ok(())
