@@ -156,7 +156,7 @@ pub(crate) fn extensions_in(text: &str) -> impl Iterator<Item = ObjectId> + '_ {
     names.filter_map(|rest| extension_of(rest.split_once('"')?.0).map(|e| ObjectId(e.object)))
 }
 
-/// Stored SQL has this comment, with the name of an extension, before the infix operators and set-returning functions
+/// Stored SQL has this comment, with the name of an extension, before the operators and set-returning functions
 /// of that extension: `a /*extension:citext*/= b`. Without a schema, they would be missing in a dump, or mean others.
 /// The mark is a comment so that earlier releases read the text, too.
 pub(crate) const EXTENSION_MARK: &str = "/*extension:";
@@ -185,7 +185,7 @@ impl Extension {
             .find(|word| *word == function)
     }
 
-    /// One of its infix operators or set-returning functions in stored SQL.
+    /// One of its operators or set-returning functions in stored SQL.
     pub fn marked(&self, name: &str) -> String {
         format!("{EXTENSION_MARK}{}*/{name}", self.name)
     }

@@ -227,7 +227,7 @@ impl Binder<'_> {
             | A::Floor { .. } => self.keyword_function(e, cx),
             A::Prefixed { prefix, value } => {
                 let operand = self.expr(value, cx)?;
-                self.prefix_operator(&prefix.value, operand, pos(prefix.span))
+                self.written_prefix(&prefix.value, operand, pos(prefix.span))
             }
             A::IsJson { .. } => self.is_json(e, cx),
             A::JsonAccess { .. } => Err(SqlError::unsupported(format!("expression {e}")).at(position(e))),

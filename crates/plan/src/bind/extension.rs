@@ -3,10 +3,9 @@
 use crate::expr::Expr;
 use meridian_catalog::{EXTENSIONS, Extension, extension_of_type};
 use meridian_datum::func::{SetDef, all_set_functions, extension_of_function};
-use meridian_datum::{
-    CastContext, DataType, FunctionDef, ResolvedFunction, Result, SqlError, SqlState, lookup_operator,
-};
+use meridian_datum::{CastContext, DataType, FunctionDef, ResolvedFunction, Result, SqlError, SqlState};
 
+use super::operator::{built_in, shown};
 use super::{Binder, Resolver};
 
 impl Resolver<'_> {
@@ -67,21 +66,25 @@ impl Binder<'_> {
         &self,
         schema: &str,
         symbol: &str,
-        [left, right]: [&DataType; 2],
+        operands: &[DataType],
     ) -> Result<()> {
-        let found = lookup_operator(symbol, Some(left), right)?;
-        // In PostgreSQL, intarray has operators of its own for what all arrays can do, and dumps name them.
-        let is_of_integers =
-            matches!(symbol, "&&" | "@>" | "<@") && found.arg_types[0].element() == Some(DataType::Int4);
-        let intarray = || EXTENSIONS.iter().find(|e| is_of_integers && e.name == "intarray");
-        let extension = extension_of_operator(&found).or_else(intarray);
+        let extension = match extension_filling(symbol) {
+            None => {
+                let found = built_in(symbol, operands)?;
+                // In PostgreSQL, intarray has operators of its own for what all arrays can do, and dumps name them.
+                let is_of_integers = matches!(symbol, "&&" | "@>" | "<@")
+                    && found.arg_types[0].element() == Some(DataType::Int4);
+                let intarray = || EXTENSIONS.iter().find(|e| is_of_integers && e.name == "intarray");
+                extension_of_operator(&found).or_else(intarray)
+            }
+            known => known,
+        };
         let snapshot = self.ctx.snapshot;
         let made = extension.and_then(|e| snapshot.extension_schema(self.ctx.database, e));
         if made.and_then(|id| snapshot.schema_by_id(id)).is_some_and(|own| own.name == schema) {
             return Ok(());
         }
-        let types = [left, right].map(DataType::without_modifier);
-        let message = format!("operator does not exist: {} {schema}.{symbol} {}", types[0], types[1]);
+        let message = format!("operator does not exist: {}", shown(&format!("{schema}.{symbol}"), operands));
         Err(SqlError::new(SqlState::UNDEFINED_FUNCTION, message).with_hint(
             "No operator matches the given name and argument types. You might need to add explicit type casts.",
         ))
@@ -95,10 +98,15 @@ fn extension_of_operator(operator: &ResolvedFunction) -> Option<&'static Extensi
     by_name.or_else(|| operator.arg_types.iter().find_map(extension_of_type).filter(|_| !is_on_arrays))
 }
 
-/// The symbol of a built-in infix operator in stored SQL.
-pub(super) fn stored_operator(symbol: &str, left: &DataType, right: &DataType) -> String {
+/// The extension of a function or an operator that fills a row. The binder spells those out, so they have no definition.
+pub(super) fn extension_filling(name: &str) -> Option<&'static Extension> {
+    EXTENSIONS.iter().find(|e| matches!(name, "populate_record" | "#=") && e.name == "hstore")
+}
+
+/// The symbol of a built-in operator in stored SQL.
+pub(super) fn stored_operator(symbol: &str, operands: &[DataType]) -> String {
     let extension =
-        lookup_operator(symbol, Some(left), right).ok().and_then(|found| extension_of_operator(&found));
+        extension_filling(symbol).or_else(|| extension_of_operator(&built_in(symbol, operands).ok()?));
     extension.map_or_else(|| symbol.to_owned(), |extension| extension.marked(symbol))
 }
 

@@ -11,7 +11,7 @@ use sqlparser::ast::{self, FunctionArg, FunctionArgExpr, FunctionArguments};
 
 use super::arguments::{Named, has_parameters, in_order};
 use super::expr::{Cx, position};
-use super::extension::is_overloaded_by_citext;
+use super::extension::{extension_filling, extension_of_rows, is_overloaded_by_citext};
 use super::json::{JsonRows, makes_json};
 use super::text::Choice;
 use super::{At, Binder, Resolver, function_names, name_of, pos, position_of};
@@ -24,7 +24,10 @@ pub(super) fn extension_with(function: &str) -> Option<&'static str> {
     match function {
         "gen_random_uuid" => Some("pgcrypto"),
         "pg_stat_statements_reset" => Some("pg_stat_statements"),
-        other => extension_of(other).or_else(|| super::extension::extension_of_rows(other)).map(|e| e.name),
+        other => {
+            let of_rows = || extension_of_rows(other).or_else(|| extension_filling(other));
+            extension_of(other).or_else(of_rows).map(|e| e.name)
+        }
     }
 }
 

@@ -23,8 +23,19 @@ pub(super) fn built_in(symbol: &str, operands: &[DataType]) -> Result<ResolvedFu
 pub(super) fn operator_schema(op: &BinaryOperator) -> Option<String> {
     let BinaryOperator::PGCustomBinaryOperator(parts) = op else { return None };
     let [schema, _] = parts.as_slice() else { return None };
-    let quoted = schema.strip_prefix('"').and_then(|name| name.strip_suffix('"'));
-    Some(quoted.map_or_else(|| schema.to_ascii_lowercase(), |name| name.replace("\"\"", "\"")))
+    Some(schema_name(schema))
+}
+
+/// The name of a schema that is spelled so.
+pub(super) fn schema_name(spelled: &str) -> String {
+    let quoted = spelled.strip_prefix('"').and_then(|name| name.strip_suffix('"'));
+    quoted.map_or_else(|| spelled.to_ascii_lowercase(), |name| name.replace("\"\"", "\""))
+}
+
+/// The schema of a prefix operator as it is spelled, if it has one, and its symbol.
+pub(super) fn prefix_parts(written: &str) -> (Option<&str>, &str) {
+    let parts = written.strip_prefix("OPERATOR(").and_then(|rest| rest.strip_suffix(')')?.rsplit_once('.'));
+    parts.map_or((None, written), |(schema, symbol)| (Some(schema), symbol))
 }
 
 /// `integer === text`

@@ -113,7 +113,12 @@ impl Binder<'_> {
             if let Some(found) = self.user_operator(Some(schema), &symbol, &[l.ty(), r.ty()]).at(at)? {
                 return self.apply_operator(&found, vec![l, r], &[], at);
             }
-            self.check_operator_schema(schema, &symbol, [&l.ty(), &r.ty()]).at(at)?;
+            // Definitions name the operator of two rows by that of their first fields.
+            let (x, y) = match (&l, &r) {
+                (Expr::Row(a), Expr::Row(b)) => a.first().zip(b.first()).unwrap_or((&l, &r)),
+                other => other,
+            };
+            self.check_operator_schema(schema, &symbol, &[x.ty(), y.ty()]).at(at)?;
         }
         if symbol.starts_with('*')
             && symbol.len() > 1
@@ -316,6 +321,19 @@ impl Binder<'_> {
 
     pub(super) fn prefix_operator(&mut self, symbol: &str, operand: Expr, at: u32) -> Result<Expr> {
         self.operator_call(symbol, vec![operand], at)
+    }
+
+    /// A prefix operator that may be written as `OPERATOR(schema.symbol)`.
+    pub(super) fn written_prefix(&mut self, written: &str, operand: Expr, at: u32) -> Result<Expr> {
+        let (schema, symbol) = super::operator::prefix_parts(written);
+        if let Some(schema) = schema.map(super::operator::schema_name) {
+            let types = [operand.ty()];
+            if let Some(found) = self.user_operator(Some(&schema), symbol, &types).at(at)? {
+                return self.apply_operator(&found, vec![operand], &[], at);
+            }
+            self.check_operator_schema(&schema, symbol, &types).at(at)?;
+        }
+        self.prefix_operator(symbol, operand, at)
     }
 
     fn operator_call(&mut self, symbol: &str, operands: Vec<Expr>, at: u32) -> Result<Expr> {

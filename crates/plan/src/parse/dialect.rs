@@ -201,10 +201,14 @@ impl Dialect for Postgres {
         if let Some(construct) = super::constructs::prefix(self, parser) {
             return Some(construct);
         }
-        if let Some(call) = OperatorCall::ahead(parser).filter(|call| !call.has_own_schema()) {
+        if let Some(call) = OperatorCall::ahead(parser) {
             let span = parser.peek_token_ref().span;
             skip(parser, call.length - 1);
-            return Some(prefix_operator(parser, &call.symbol, span));
+            let Some(schema) = call.schema.as_ref().filter(|_| call.has_own_schema()) else {
+                return Some(prefix_operator(parser, &call.symbol, span));
+            };
+            let prefix = Ident::with_span(span, format!("OPERATOR({schema}.{})", call.symbol));
+            return Some(prefixed(parser, OTHER, |value| Expr::Prefixed { prefix, value }));
         }
         let [first, second] = parser.peek_tokens_ref();
         match &first.token {

@@ -10,6 +10,7 @@ use crate::bind::expr::strip_nested;
 use crate::bind::func::{call_syntax, is_row_constructor};
 use crate::bind::literal::signed_number;
 use crate::bind::names_of;
+use crate::bind::operator::prefix_parts;
 use crate::bind::ops::operator_symbol;
 use crate::parse::markers::is_whole_row;
 use crate::walk::any_expr;
@@ -211,7 +212,7 @@ impl<'q> Writer<'_, 'q> {
                 };
                 return self.prefix(symbol, expr);
             }
-            A::Prefixed { prefix, value } => return self.prefix(&prefix.value, value),
+            A::Prefixed { prefix, value } => return self.prefix(prefix_parts(&prefix.value).1, value),
             A::IsNormalized { expr, form, negated } => {
                 let input = Box::new(self.coerced(expr, &DataType::Text)?);
                 let test = Node::Test { input, words: is_normalized(*form) };

@@ -8,7 +8,7 @@ use meridian_datum::{DataType, Datum, EvalContext, TimeZone, to_text};
 use sqlparser::ast;
 
 use super::Writer;
-use crate::bind::extension::extension_of_rows;
+use crate::bind::extension::{extension_filling, extension_of_rows};
 use meridian_datum::Result;
 
 /// What a cast runs.
@@ -244,7 +244,7 @@ impl Node<'_> {
 
 /// A function's name in stored SQL. Those of extensions have a schema that may get another name.
 fn function_name(name: &str) -> String {
-    if let Some(extension) = extension_of_rows(name) {
+    if let Some(extension) = extension_of_rows(name).or_else(|| extension_filling(name)) {
         return extension.marked(name);
     }
     if extension_of(name).is_some() { format!("\"{FUNCTION_MARK}{name}\"") } else { quote_ident(name) }

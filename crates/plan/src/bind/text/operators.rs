@@ -57,7 +57,7 @@ impl<'q> Writer<'_, 'q> {
             return Ok((symbol.to_owned(), vec![self.beside_row(left, &r)?, self.beside_row(right, &l)?]));
         }
         let types = self.operand_types(symbol, &l, &r);
-        Ok((stored_operator(symbol, &types[0], &types[1]), self.arguments(&[left, right], &types)?))
+        Ok((stored_operator(symbol, &types[..2]), self.arguments(&[left, right], &types)?))
     }
 
     /// Rows are compared as they are, but literals are read as the other row's type, or as those of its fields.
@@ -95,20 +95,24 @@ impl<'q> Writer<'_, 'q> {
             let pairs = a.iter().zip(b).map(|(x, y)| self.operator(symbol, x, y));
             return Ok(joined(pairs.collect::<Result<_>>()?, symbol == "="));
         }
-        let (mut left, mut right) = (Vec::new(), Vec::new());
+        // As in PostgreSQL, the operator of the first fields stands for all.
+        let (mut left, mut right, mut first) = (Vec::new(), Vec::new(), None);
         for (x, y) in a.iter().zip(b) {
-            let mut pair = self.operands(symbol, x, y)?.1.into_iter();
+            let (shown, pair) = self.operands(symbol, x, y)?;
+            first.get_or_insert(shown);
+            let mut pair = pair.into_iter();
             left.extend(pair.next());
             right.extend(pair);
         }
-        Ok(binary(symbol, vec![Node::Row(left), Node::Row(right)]))
+        Ok(binary(first.as_deref().unwrap_or(symbol), vec![Node::Row(left), Node::Row(right)]))
     }
 
     pub(super) fn prefix(&mut self, symbol: &str, e: &'q ast::Expr) -> Result<Node<'q>> {
         if let Some(node) = self.user_operator(symbol, &[e])? {
             return Ok(node);
         }
-        Ok(Node::Operator { symbol: symbol.to_owned(), args: self.taken_arguments(symbol, &[e])? })
+        let shown = stored_operator(symbol, &[self.ty(e)]);
+        Ok(Node::Operator { symbol: shown, args: self.taken_arguments(symbol, &[e])? })
     }
 
     pub(super) fn distinct(&mut self, l: &'q ast::Expr, r: &'q ast::Expr) -> Result<Node<'q>> {
@@ -204,7 +208,7 @@ impl<'q> Writer<'_, 'q> {
         };
         Ok(Node::Quantified {
             left: Box::new(self.arguments(&[left], types)?.remove(0)),
-            symbol: stored_operator(symbol, &types[0], &types[1]),
+            symbol: stored_operator(symbol, &types[..2]),
             all,
             array: Box::new(array),
         })
@@ -247,7 +251,7 @@ impl<'q> Writer<'_, 'q> {
         operands.push(self.cast(pattern, &ty, &types[1], true)?);
         Ok(match self.choices.operator(symbol, &[self.ty(value), ty]) {
             Some(operator) => self.applied(operator, operands),
-            None => binary(&stored_operator(symbol, &types[0], &types[1]), operands),
+            None => binary(&stored_operator(symbol, &types[..2]), operands),
         })
     }
 
@@ -262,10 +266,10 @@ impl<'q> Writer<'_, 'q> {
         let (mut operands, mut shown) = (Vec::with_capacity(items.len()), symbol.to_owned());
         for (item, column) in items.iter().zip(self.findings.types(query)) {
             let types = self.operand_types(symbol, &self.ty(item), column);
-            operands.extend(self.arguments(&[item], &types)?);
-            if items.len() == 1 {
-                shown = stored_operator(symbol, &types[0], &types[1]);
+            if operands.is_empty() {
+                shown = stored_operator(symbol, &types[..2]);
             }
+            operands.extend(self.arguments(&[item], &types)?);
         }
         // IN cannot name the schema of an extension's operator.
         let words = match (shown.as_str(), quantifier) {
