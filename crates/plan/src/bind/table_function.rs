@@ -124,6 +124,11 @@ impl Binder<'_> {
         let at = position_of(name);
         let function =
             self.of_extension(&parts).cloned().unwrap_or_else(|| crate::parse::dotted::join(&parts));
+        // Older nodes find no marked name here, so CREATE must not read one back before the gate opens.
+        let function = match function.strip_prefix(meridian_catalog::FUNCTION_MARK) {
+            Some(own) if self.ctx.snapshot.has(meridian_types::Gate::Sql6) => own.to_owned(),
+            _ => function,
+        };
         let mut names = Vec::with_capacity(args.len());
         let mut exprs = Vec::with_capacity(args.len());
         for a in args {
