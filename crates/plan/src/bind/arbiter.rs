@@ -2,10 +2,11 @@
 //! one, follows from its own. All of them may find the conflict.
 
 use meridian_catalog::{IndexDesc, IndexId, IndexState, TableRef};
-use meridian_datum::{Result, SqlError, SqlState};
+use meridian_datum::{DataType, Result, SqlError, SqlState};
 use sqlparser::ast;
 
 use super::expr::{Clause, Cx};
+use super::extension::is_citext;
 use super::scope::Scope;
 use super::{At, Binder, name_of, pos};
 use crate::expr::Expr;
@@ -134,6 +135,18 @@ impl Binder<'_> {
     fn is_meant(&self, row: Row<'_>, index: &IndexDesc, wanted: &Wanted) -> Result<bool> {
         let mut columns = row.table.index_ordinals(index);
         columns.retain(|o| *o < row.cols.len());
+        // With a class of `text`, the index of a `citext` column has its cast, which the column's name means too.
+        let is_absent = |o: &usize| !columns.contains(o) && is_citext(&row.table.columns[*o].ty);
+        let absent: Vec<usize> = wanted.columns.iter().copied().filter(is_absent).collect();
+        let cast_of = |e: &Expr| match e {
+            Expr::Cast { input, to: DataType::Text, .. } => {
+                absent.iter().copied().find(|o| input.as_column() == Some(row.cols[*o]))
+            }
+            _ => None,
+        };
+        if !absent.is_empty() {
+            columns.extend(partial::expressions(self.ctx.snapshot, row, index)?.iter().filter_map(cast_of));
+        }
         columns.sort_unstable();
         let collation = |c: &meridian_catalog::IndexColumn| {
             let ty = row.table.part_type(row.table.ordinal(c.column));
@@ -148,7 +161,8 @@ impl Binder<'_> {
         }
         let mut expressions = partial::expressions(self.ctx.snapshot, row, index)?;
         // A column that the key repeats is named once.
-        expressions.retain(|e| !columns.iter().any(|o| e.as_column() == Some(row.cols[*o])));
+        expressions
+            .retain(|e| cast_of(e).is_none() && !columns.iter().any(|o| e.as_column() == Some(row.cols[*o])));
         let among = |e: &Expr, list: &[Expr]| list.iter().any(|other| same_expr(e, other));
         if !expressions.iter().all(|e| among(e, &wanted.expressions))
             || !wanted.expressions.iter().all(|e| among(e, &expressions))

@@ -110,6 +110,12 @@ pub(super) fn stored_operator(symbol: &str, operands: &[DataType]) -> String {
     extension.map_or_else(|| symbol.to_owned(), |extension| extension.marked(symbol))
 }
 
+/// `true` for `citext` and its domains.
+pub(super) fn is_citext(ty: &DataType) -> bool {
+    let base = ty.base();
+    !base.is_array() && extension_of_type(&base).is_some_and(|e| e.name == "citext")
+}
+
 /// `true` for the names of PostgreSQL's own functions that `citext` overloads. Dumps call those in its schema.
 pub(super) fn is_overloaded_by_citext(name: &str) -> bool {
     matches!(name, "max" | "min" | "replace" | "split_part" | "strpos" | "translate")

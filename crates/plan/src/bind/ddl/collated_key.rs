@@ -10,6 +10,7 @@ use super::DdlBinder;
 use crate::bind::collation::{check_collatable, indeterminate};
 use crate::bind::definition::Definition;
 use crate::bind::expr::{Clause, Cx, strip_nested};
+use crate::bind::extension::is_citext;
 use crate::bind::{name_of, names_of};
 use crate::ddl::{AlterAction, KeyPart, NewColumn, NewIndex};
 use crate::parse::ddl::IndexElement;
@@ -149,6 +150,39 @@ impl DdlBinder<'_> {
             part.collation = for_index(collation, method, part.class)?;
         }
         Ok(())
+    }
+
+    /// The elements of a unique index, with a cast to `text` where a `citext` has an operator class of that type. Such a
+    /// class tells cases apart, whereas an index compares as the types of its parts do.
+    pub(super) fn with_cases(
+        &mut self,
+        elements: &[IndexElement],
+        d: &Definition,
+    ) -> Result<Vec<IndexElement>> {
+        let mut elements = elements.to_vec();
+        for element in &mut elements {
+            let is_of_text = element.operator_class.as_ref().is_some_and(|class| {
+                matches!(
+                    class.last(),
+                    "text_ops" | "varchar_ops" | "text_pattern_ops" | "varchar_pattern_ops"
+                )
+            });
+            let (part, collation) = split(&element.expr);
+            if !is_of_text || !is_citext(&self.own_collation(part, d)?.0) {
+                continue;
+            }
+            let cast = ast::Expr::Cast {
+                kind: ast::CastKind::Cast,
+                expr: Box::new(part.clone()),
+                data_type: ast::DataType::Text,
+                format: None,
+            };
+            element.expr = match collation.cloned() {
+                Some(collation) => ast::Expr::Collate { expr: Box::new(cast), collation },
+                None => cast,
+            };
+        }
+        Ok(elements)
     }
 
     /// Refuses a part of a unique key whose rows can be equal with different bytes, which the index compares.

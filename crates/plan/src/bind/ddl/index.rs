@@ -40,7 +40,8 @@ impl DdlBinder<'_> {
                 .with_hint("LOCALITY GLOBAL is for the indexes of REGIONAL BY ROW tables."));
         }
         let d = definition_of(self.ctx.snapshot, table);
-        let (columns, expressions) = self.index_key(&super::collated_key::bare(&c.columns), &d)?;
+        let elements = if c.unique { self.with_cases(&c.columns, &d)? } else { c.columns.clone() };
+        let (columns, expressions) = self.index_key(&super::collated_key::bare(&elements), &d)?;
         let types: Vec<DataType> = columns
             .iter()
             .map(|(o, _)| match o.checked_sub(d.columns.len()) {
@@ -48,8 +49,8 @@ impl DdlBinder<'_> {
                 None => d.columns[*o].ty.clone(),
             })
             .collect();
-        let mut parts = key_parts(method, &c.columns, &types)?;
-        self.collate_parts(&mut parts, &c.columns, method, &d)?;
+        let mut parts = key_parts(method, &elements, &types)?;
+        self.collate_parts(&mut parts, &elements, method, &d)?;
         for (part, ty) in parts.iter().zip(&types) {
             if c.unique {
                 self.check_unique_part(ty)?;
