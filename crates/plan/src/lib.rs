@@ -118,7 +118,7 @@ pub struct PlanContext<'a> {
     /// The schemas that unqualified names are looked for in, in order.
     pub search_path: &'a [String],
     /// Set within a routine's body without quotes, whose names do not follow the caller's search path.
-    pub unquoted_body: Option<&'a routine::BodyNames<'a>>,
+    pub unquoted_body: Option<routine::BodyNames<'a>>,
     /// Parameter types that the client declared; [`DataType::Unknown`] or absent ones are inferred.
     pub param_types: &'a [DataType],
     /// For folding constants and reading literals: the time zone, and the times for literals like `'today'`.
@@ -144,11 +144,6 @@ impl<'a> PlanContext<'a> {
     /// The release of PostgreSQL that the session behaves as.
     pub fn postgres_version(&self) -> PostgresVersion {
         self.eval.postgres_version()
-    }
-
-    /// The search path outside of a body without quotes.
-    pub(crate) fn callers_path(&self) -> &'a [String] {
-        self.unquoted_body.map_or(self.search_path, |body| body.callers_path)
     }
 
     /// The privileges of an object's owner, or else of the current role. An owner that is no role has never been one.

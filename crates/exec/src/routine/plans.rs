@@ -294,13 +294,10 @@ impl<'b> Run<'_, 'b> {
         let stmt = self.host.statement();
         let context = RunContext { profile: self.profile.clone(), clock: RunClock::of(&stmt.eval) };
         context.plan(&stmt.catalog, stmt.session.database(), |ctx| {
-            let names = self.routine.map(|routine| BodyNames::new(&routine.desc, ctx.search_path));
-            let ctx = match &names {
-                Some(names) => names.context(ctx),
-                None => ctx,
-            };
+            let unquoted_body = self.routine.and_then(|routine| BodyNames::of(&routine.desc));
             let steering = Steering { values, ..ctx.steering };
-            let planned = plan(&PlanContext { param_types: types, variables, steering, ..ctx });
+            let planned =
+                plan(&PlanContext { param_types: types, variables, steering, unquoted_body, ..ctx });
             if ctx.eval.has_told_time() {
                 // The calling query's result depends on the clock too.
                 stmt.eval.note(Input::Clock);

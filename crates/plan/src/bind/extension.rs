@@ -16,7 +16,7 @@ impl Resolver<'_> {
         let snapshot = self.ctx.snapshot;
         let made = snapshot.extension_schema(self.ctx.database, extension);
         let Some(own) = made.and_then(|id| snapshot.schema_by_id(id)) else { return false };
-        schema.map_or_else(|| self.ctx.search_path.contains(&own.name), |schema| own.name == schema)
+        schema.map_or_else(|| self.search_path().contains(&own.name), |schema| own.name == schema)
     }
 
     /// Whether a text is bound that means the same in every session. What it names was there when it was stored.

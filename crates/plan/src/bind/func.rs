@@ -510,7 +510,7 @@ impl Resolver<'_> {
         meridian_introspection::parse_reg(
             self.ctx.snapshot,
             self.ctx.database,
-            self.ctx.search_path,
+            &self.search_path(),
             (self.ctx.user, self.ctx.is_unlisted),
             text,
             to,

@@ -185,22 +185,23 @@ impl Binder<'_> {
         let [statement] = statements.as_slice() else { return None };
         let schema = snapshot.schema_by_id(desc.head.schema)?;
         // Stored SQL has no search path, also while it is being defined.
-        let is_stored = self.findings.is_some() || self.ctx.callers_path().is_empty();
+        let is_stored = self.findings.is_some() || self.ctx.search_path.is_empty();
         let path = match own_path(desc) {
             Some(path) => path,
             None if is_stored => vec![schema.name.clone(), "public".to_owned()],
-            None => self.ctx.callers_path().to_vec(),
+            None => self.ctx.search_path.to_vec(),
         };
         let path = self.resolver.authority().open_path(snapshot, self.ctx.database, self.ctx.user, path);
         let variables = variables_of(desc, routine.collation);
         let types = variables.types();
-        let names = BodyNames::new(desc, &path);
-        let ctx = names.context(PlanContext {
+        let ctx = PlanContext {
+            search_path: &path,
+            unquoted_body: BodyNames::of(desc),
             database: &snapshot.database_by_id(schema.database)?.name,
             param_types: &types,
             variables: &variables,
             ..self.ctx.clone()
-        });
+        };
         let mut inner = Binder::new(&ctx, &text);
         inner.nesting = self.nesting.for_inlined(desc.head.id);
         inner.draft.collations.in_unmarked_body = routine.has_unicode_cases;

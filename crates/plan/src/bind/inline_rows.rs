@@ -35,13 +35,13 @@ impl Binder<'_> {
         let types = variables.types();
         // The values that steer the plan are those of the statement's parameters, not of the function's.
         let steering = crate::steering::Steering { values: &[], ..self.ctx.steering };
-        let names = crate::routine::BodyNames::new(&routine.desc, self.ctx.callers_path());
-        let ctx = names.context(PlanContext {
+        let ctx = PlanContext {
+            unquoted_body: crate::routine::BodyNames::of(&routine.desc),
             steering,
             param_types: &types,
             variables: &variables,
             ..self.ctx.clone()
-        });
+        };
         let mut inner = Binder::for_statement(&ctx, statement);
         inner.nesting = self.nesting.for_inlined(routine.desc.head.id);
         let (first_col, ctes) = (self.draft.next_col, self.draft.ctes.len());
@@ -70,7 +70,7 @@ impl Binder<'_> {
         // Stored SQL is bound without the search path and the role that the call will have.
         let is_stored = self.only_defines
             || self.findings.is_some()
-            || self.ctx.callers_path().is_empty()
+            || self.ctx.search_path.is_empty()
             || self.acting_as.is_some();
         desc.language == Language::Sql
             && desc.returns_set

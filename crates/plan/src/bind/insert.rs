@@ -93,6 +93,7 @@ impl Binder<'_> {
         let ordinal = table.hidden_region()?;
         let SetExpr::Values(values) = &*i.source.as_ref()?.body else { return None };
         let is_dumped = self.ctx.search_path.is_empty()
+            && self.ctx.unquoted_body.is_none()
             && self.written.is_none()
             && i.columns.is_empty()
             && values.rows.first()?.content.len() == columns + 1;

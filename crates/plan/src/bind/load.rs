@@ -1,9 +1,11 @@
-//! The one way to bind the stored text of a default, a check, an index expression or a trigger's condition.
+//! The one way to bind the stored text of a default, a check, an index expression or a trigger's condition, and the
+//! search path of all stored text.
 //!
 //! Such a text names users' functions, operators and types by marks, so a bare name in it means a built-in one,
 //! whatever the search path is. Earlier releases have left some of users' names bare. A text that cannot be bound
 //! without them is bound again among the objects of its owner and of superusers, and only then by the search path.
 
+use std::borrow::Cow;
 use std::sync::Arc;
 
 use meridian_catalog::{Authority, Head, ObjectId, RoutineDesc, SchemaId, TableId};
@@ -95,6 +97,25 @@ impl Binder<'_> {
 }
 
 impl<'a> Resolver<'a> {
+    /// The schemas in which a bare name of a relation, a type or a collation is looked for.
+    ///
+    /// CREATE has bound a body by number without a path, so it needs its caller's as little as a view does. A body that
+    /// is stored as text, and the old definitions that a body uses, may need it. Built-in names come first there, and
+    /// temporary ones last.
+    pub(super) fn search_path(&self) -> Cow<'a, [String]> {
+        if self.ctx.unquoted_body.is_none() {
+            return Cow::Borrowed(self.ctx.search_path);
+        }
+        let mut path = vec!["pg_catalog".to_owned()];
+        if self.own_body().and_then(|body| body.sql()).is_none() {
+            path.extend(
+                self.ctx.search_path.iter().filter(|s| *s != "pg_catalog" && *s != "pg_temp").cloned(),
+            );
+        }
+        path.push("pg_temp".to_owned());
+        Cow::Owned(path)
+    }
+
     /// The owner and the schema of the definition that is being loaded, if they are known.
     pub(super) fn home(&self) -> Option<(&'a str, SchemaId)> {
         let (id, snapshot) = (self.home?, self.ctx.snapshot);

@@ -127,9 +127,9 @@ fn compile(ctx: &PlanContext<'_>, routine: &Routine, calls: usize) -> Option<(Pr
     }
     let schema = ctx.snapshot.schema_by_id(desc.head.schema)?;
     let path = own_path(desc).unwrap_or_else(|| vec![schema.name.clone(), "public".to_owned()]);
-    let names = crate::routine::BodyNames::new(desc, &path);
+    let unquoted_body = crate::routine::BodyNames::of(desc);
     let database = &ctx.snapshot.database_by_id(schema.database)?.name;
-    let ctx = names.context(PlanContext { database, ..ctx.clone() });
+    let ctx = PlanContext { database, search_path: &path, unquoted_body, ..ctx.clone() };
     let variables = variables_of(desc, routine.collation);
     let owner = Authority::of(ctx.snapshot, &desc.head.owner, ctx.database, true);
     let may_query =

@@ -56,7 +56,7 @@ impl<'a> Resolver<'a> {
     }
 
     /// The body without quotes whose own text is being bound.
-    pub(super) fn own_body(&self) -> Option<&'a BodyNames<'a>> {
+    pub(super) fn own_body(&self) -> Option<BodyNames<'a>> {
         self.ctx.unquoted_body.filter(|_| !self.is_in_definition)
     }
 
@@ -96,7 +96,8 @@ impl<'a> Resolver<'a> {
             [] => return Ok(None),
         };
         schema.map_or(Ok(()), |schema| self.check_schema(schema))?;
-        let schemas = snapshot.type_schemas(self.ctx.database, self.ctx.search_path, self.ctx.user, schema);
+        let path = self.search_path();
+        let schemas = snapshot.type_schemas(self.ctx.database, &path, self.ctx.user, schema);
         Ok(schemas.into_iter().find_map(|id| snapshot.type_in(id, name)).cloned())
     }
 
@@ -125,8 +126,8 @@ impl<'a> Resolver<'a> {
             }
         };
         schema.map_or(Ok(()), |schema| self.check_schema(schema))?;
-        let PlanContext { snapshot, database, search_path, user, .. } = *self.ctx;
-        let found = snapshot.resolve(database, search_path, user, schema, table);
+        let PlanContext { snapshot, database, user, .. } = *self.ctx;
+        let found = snapshot.resolve(database, &self.search_path(), user, schema, table);
         match &found {
             Some(Relation::Table(table) | Relation::Index(table, _)) => self.note_named(table.id.into()),
             Some(Relation::Object(object)) => self.note_named(object.id()),

@@ -463,7 +463,7 @@ impl Resolver<'_> {
         }
         let mut found = self.routines_on_path(name);
         if !found.is_empty() && is_bare() {
-            let path = self.ctx.callers_path();
+            let path = self.ctx.search_path;
             let earlier = &path[..path.iter().position(|schema| schema == "pg_catalog").unwrap_or(0)];
             let is_earlier = |routine: &RoutineDesc| {
                 let schema = self.ctx.snapshot.schema_by_id(routine.head.schema);
@@ -513,7 +513,7 @@ impl Resolver<'_> {
             }
         };
         if let Some(body) = self.own_body().filter(|_| !is_qualified) {
-            body.routines(snapshot, name).into_iter().for_each(add);
+            body.routines(snapshot, self.ctx.search_path, name).into_iter().for_each(add);
             return found;
         }
         for schema in schemas.into_iter().filter_map(schema_named) {

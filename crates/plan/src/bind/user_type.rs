@@ -43,7 +43,7 @@ impl Resolver<'_> {
             return self.commit_timestamp_type(parts);
         }
         // The name of a table or a view is a type, too: that of its rows.
-        let is_temporary_first = !self.ctx.search_path.iter().skip(1).any(|schema| schema == "pg_temp");
+        let is_temporary_first = !self.search_path().iter().skip(1).any(|schema| schema == "pg_temp");
         let id = match (self.find_type(parts)?, self.find_relation(parts).ok().flatten()) {
             (_, Some(Relation::Table(table))) if table.id.is_temporary() && is_temporary_first => {
                 table.id.into()

@@ -12,34 +12,16 @@ use meridian_catalog::{
 
 use crate::PlanContext;
 
-/// The names of one routine's body, for one caller.
-#[derive(Debug)]
+/// The names of one routine's body.
+#[derive(Clone, Copy, Debug)]
 pub struct BodyNames<'a> {
     routine: &'a RoutineDesc,
-    /// The search path of the call. The quoted bodies that this one calls still use it.
-    pub(crate) callers_path: &'a [String],
-    /// The search path of a body without quotes. Empty for a quoted one.
-    path: Vec<String>,
 }
 
 impl<'a> BodyNames<'a> {
-    /// The names in a call of `routine` under this search path.
-    pub fn new(routine: &'a RoutineDesc, callers_path: &'a [String]) -> Self {
-        let mut path = Vec::new();
-        if routine.atomic.is_some() {
-            path.push("pg_catalog".to_owned());
-            path.extend(callers_path.iter().filter(|s| *s != "pg_catalog" && *s != "pg_temp").cloned());
-            path.push("pg_temp".to_owned());
-        }
-        BodyNames { routine, callers_path, path }
-    }
-
-    /// The context in which the body is bound.
-    pub fn context<'c>(&'c self, ctx: PlanContext<'c>) -> PlanContext<'c> {
-        match self.routine.atomic {
-            Some(_) => PlanContext { search_path: &self.path, unquoted_body: Some(self), ..ctx },
-            None => PlanContext { search_path: self.callers_path, unquoted_body: None, ..ctx },
-        }
+    /// `None` for a quoted body, whose names follow the search path.
+    pub fn of(routine: &'a RoutineDesc) -> Option<Self> {
+        routine.atomic.is_some().then_some(BodyNames { routine })
     }
 
     /// The body, if it is stored by number.
@@ -51,6 +33,7 @@ impl<'a> BodyNames<'a> {
     pub(crate) fn routines<'s>(
         &self,
         snapshot: &'s CatalogSnapshot,
+        callers_path: &[String],
         name: &str,
     ) -> Vec<&'s Arc<RoutineDesc>> {
         let named = self.routine.named_in_text().iter().filter_map(|id| match snapshot.object(*id) {
@@ -61,7 +44,7 @@ impl<'a> BodyNames<'a> {
         // Of two with the same arguments, only the search path can tell which was written without a schema.
         named.sort_by_key(|routine| {
             let schema = snapshot.schema_by_id(routine.head.schema);
-            let place = schema.and_then(|schema| self.callers_path.iter().position(|s| *s == schema.name));
+            let place = schema.and_then(|schema| callers_path.iter().position(|s| *s == schema.name));
             place.unwrap_or(usize::MAX)
         });
         named

@@ -140,7 +140,7 @@ impl Resolver<'_> {
             _ => None,
         };
         let Some(oid) =
-            ctx.snapshot.find_collation(ctx.database, ctx.search_path, ctx.user, name).or_else(of_bytes)
+            ctx.snapshot.find_collation(ctx.database, &self.search_path(), ctx.user, name).or_else(of_bytes)
         else {
             let message = format!("collation \"{}\" for encoding \"UTF8\" does not exist", name.join("."));
             return Err(SqlError::new(SqlState::UNDEFINED_OBJECT, message));

@@ -34,8 +34,8 @@ fn bind(ctx: &PlanContext<'_>, statement: &ParsedStatement) -> Result<(Box<State
 /// Binds the queries and writes of a stored body again.
 pub(in crate::bind) fn body_findings(ctx: &PlanContext<'_>, routine: &RoutineDesc) -> Result<Vec<Findings>> {
     let variables = crate::bind::inline::variables_of(routine, None);
-    let (types, names) = (variables.types(), BodyNames::new(routine, ctx.search_path));
-    let ctx = names.context(PlanContext { param_types: &types, variables: &variables, ..ctx.clone() });
+    let (types, unquoted_body) = (variables.types(), BodyNames::of(routine));
+    let ctx = PlanContext { param_types: &types, variables: &variables, unquoted_body, ..ctx.clone() };
     let statements = parse(&routine.code())?;
     statements.iter().filter(|own| stored_tree(own).is_some()).map(|own| Ok(*bind(&ctx, own)?.1)).collect()
 }
@@ -80,8 +80,7 @@ pub(in crate::bind) fn bound_body(
     let keys: std::collections::BTreeSet<_> = bound.iter().flat_map(|(_, findings)| &findings.keys).collect();
     sql.state_keys(keys.into_iter().copied());
     let stored = RoutineDesc { atomic: Some(Atomic::Bound(sql.clone())), ..routine.clone() };
-    let names = BodyNames::new(&stored, &[]);
-    let ctx = names.context(ctx.clone());
+    let ctx = PlanContext { search_path: &[], unquoted_body: BodyNames::of(&stored), ..ctx.clone() };
     for (statement, (_, findings)) in parse(&stored.code())?.iter().zip(&bound) {
         findings.check_read_back(&bind(&ctx, statement)?.1)?;
     }
