@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use bytes::Bytes;
 use meridian_keys::SystemKey;
@@ -62,6 +62,7 @@ pub(super) fn descriptor(g: u64, generation: u64, start: &str, end: Option<&str>
 pub(super) struct TestClock {
     ns: AtomicU64,
     pub(super) epsilon: AtomicU64,
+    pub(super) is_unsure: AtomicBool,
 }
 
 impl TestClock {
@@ -77,7 +78,8 @@ impl TestClock {
 impl Clock for TestClock {
     fn now(&self) -> Option<TtInterval> {
         let (now, epsilon) = (self.ns.load(Ordering::SeqCst), self.epsilon.load(Ordering::SeqCst));
-        Some(TtInterval::new(Timestamp::from_nanos(now - epsilon), Timestamp::from_nanos(now + epsilon)))
+        let now = TtInterval::new(Timestamp::from_nanos(now - epsilon), Timestamp::from_nanos(now + epsilon));
+        (!self.is_unsure.load(Ordering::SeqCst)).then_some(now)
     }
 }
 

@@ -1,6 +1,7 @@
 //! Commits at a chosen timestamp.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use meridian_kv_api::{Batching, KvError, KvTxn, Locking, RetryReason, ScanRequest, Stamped, Stamper};
 use meridian_shard::{AbortReason, ShardError};
@@ -65,6 +66,19 @@ async fn a_successor_stamps_the_rows_again() {
     super::fake::settle().await;
     assert_eq!(fake.value("b"), Some(v(&at.as_nanos().to_string())));
     assert_eq!((fake.value("b?"), fake.value("c")), (None, Some(v("mine"))));
+}
+
+#[tokio::test(start_paused = true)]
+async fn rows_are_stamped_although_the_clock_was_unsure_at_the_last_write() {
+    let (fake, gateway) = warm_cluster().await;
+    let txn = begin(&gateway);
+    about_to_miss(&fake, &*txn, true).await;
+    fake.clock.is_unsure.store(true, Ordering::SeqCst);
+    txn.write(put("c", "later")).await.unwrap();
+    fake.clock.is_unsure.store(false, Ordering::SeqCst);
+    let at = txn.commit().await.unwrap().unwrap();
+    super::fake::settle().await;
+    assert_eq!(fake.value("b"), Some(v(&at.as_nanos().to_string())));
 }
 
 #[tokio::test(start_paused = true)]

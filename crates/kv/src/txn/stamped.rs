@@ -159,8 +159,9 @@ impl Txn {
         let length = margin.lock().length(now);
         let doubled = |nanos: u64| Duration::from_nanos(nanos << failures.min(DOUBLINGS_MAX));
         let lead = way + doubled(length.as_nanos()).min(RETRY_MARGIN_MAX) + doubled(bytes * NANOS_PER_BYTE);
-        // A transaction that has written has a `since`.
-        let least = now.max(bounds.min).max(bounds.since).max(bounds.above.next());
+        // The clock may have been unsure at the last write.
+        let since = if bounds.since == Timestamp::MAX { now } else { bounds.since };
+        let least = now.max(bounds.min).max(since).max(bounds.above.next());
         let wanted = (now + lead).min(bounds.max.saturating_sub(Duration::from_micros(1))).max(least);
         let at = if core.has(Planted::StampRoundedLater) { wanted } else { whole_microsecond(wanted) };
         if at > bounds.max {
@@ -174,7 +175,7 @@ impl Txn {
             true => Bounds { min: at, ..bounds },
             false => Bounds {
                 max: at,
-                since: bounds.since,
+                since,
                 is_prompt: failures == 0 && at.since(now) <= PROMPT,
                 is_exact: true,
                 ..Bounds::NONE
