@@ -188,12 +188,21 @@ impl ClusterAdmin {
     /// [`KvError::Unavailable`] where the shard or the shard map does not answer in time.
     pub fn split_by_itself(&self, key: Key, urgency: Urgency) -> BoxFuture<'_, Result<(), KvError>> {
         Box::pin(async move {
+            let mut noted = None;
             let group = async {
                 let group = self.new_group().await?;
                 annotations::put(&self.gateway, Annotation::Automatic, group, &true.into()).await?;
+                noted = Some(group);
                 Ok(group)
             };
-            self.gateway.split_at(key, urgency, group).await.map(drop)
+            let split = self.gateway.split_at(key.clone(), urgency, group).await;
+            // A refused split is tried again every few seconds, each time with a new group.
+            if let Some(group) = noted.filter(|_| split != Ok(None))
+                && self.current(&key).await.is_ok_and(|shard| shard.group != group)
+            {
+                annotations::remove(&self.gateway, Annotation::Automatic, group).await?;
+            }
+            split.map(drop)
         })
     }
 

@@ -75,6 +75,16 @@ async fn a_cached_border_that_was_merged_away_is_made_again() {
     assert!(fake.state.lock().shards.iter().any(|shard| shard.span == span("k", "p")));
 }
 
+#[tokio::test(start_paused = true)]
+async fn a_refused_split_leaves_no_note() {
+    let (fake, _, _, admin) = admin_of(3).await;
+    fake.answer("Split", Err(ShardError::WouldBlock));
+    assert!(admin.split_by_itself(k("m"), Urgency::Optional).await.is_err());
+    assert_eq!(admin.is_automatic(group(100)).await, Ok(false));
+    admin.split_by_itself(k("m"), Urgency::Optional).await.unwrap();
+    assert_eq!(admin.is_automatic(group(101)).await, Ok(true));
+}
+
 /// Recovery would ask group 2 by the name h, which it writes, for the vote of group 3.
 #[tokio::test(start_paused = true)]
 async fn parts_that_overlap_make_no_staged_decision() {
