@@ -126,12 +126,16 @@ impl ClusterAdmin {
                     "group {group} has a witness on node {node}, which has no data: remove it first"
                 ));
             }
-            (ReplicaChange::AddWitness, found) => {
-                if found.is_none() {
-                    self.change(group, (node, Some(MemberKind::Observer)), 0).await?;
+            (ReplicaChange::AddWitness, None) => {
+                self.change(group, (node, Some(MemberKind::Observer)), 0).await?;
+                let promoted = self.change(group, (node, Some(MemberKind::Witness)), 0).await;
+                // An observer that stayed would keep the shard from merging, and other replicas from its node.
+                if promoted.is_err() {
+                    self.change(group, (node, None), 0).await?;
                 }
-                Some(MemberKind::Witness)
+                return promoted;
             }
+            (ReplicaChange::AddWitness, Some(_)) => Some(MemberKind::Witness),
             (ReplicaChange::Promote | ReplicaChange::Demote, None) => {
                 return refuse(format!("group {group} has no replica on node {node}"));
             }

@@ -180,6 +180,14 @@ async fn no_change_leaves_a_shard_without_a_live_majority() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_refused_witness_leaves_no_member() {
+    let (fake, _, _, admin) = admin_of(4).await;
+    fake.answer("to Some(Witness)", Err(meridian_shard::ShardError::UnsoundChange));
+    assert!(admin.change_replica(3, node(4), ReplicaChange::AddWitness).await.is_err());
+    assert_eq!(members(&fake, 3), "1 2 3");
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_dead_node_is_not_made_the_leader() {
     let (fake, _, _, admin) = admin_of(3).await;
     fake.state.lock().dead.insert(node(3));
