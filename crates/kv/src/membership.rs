@@ -57,11 +57,14 @@ pub(crate) struct HandOvers {
     count: u32,
     /// The node that takes the shard's load over, and so is to lead next.
     heir: Option<NodeId>,
+    /// The replica that a move has just made. It abstains for a lease if its node has had the shard before, and a
+    /// hand-over to it would stop the shard for that long.
+    newcomer: Option<NodeId>,
 }
 
 impl HandOvers {
-    pub(crate) fn to(heir: Option<NodeId>) -> Self {
-        HandOvers { count: 0, heir }
+    pub(crate) fn of_move(to: NodeId, heir: Option<NodeId>) -> Self {
+        HandOvers { count: 0, heir, newcomer: Some(to) }
     }
 }
 
@@ -303,8 +306,10 @@ impl ClusterAdmin {
             Err(Failure::Refused(ShardError::UnsoundChange)) => {
                 let is_leader = shard.leader() == Some(node) && kind != Some(MemberKind::Voter);
                 let others = shard.voters().filter(|voter| *voter != node);
-                let successor =
-                    others.min_by_key(|voter| (!core.client.is_live(*voter), core.client.is_lossy(*voter)));
+                let successor = others.min_by_key(|&voter| {
+                    let is_new = hand_overs.newcomer == Some(voter);
+                    (!core.client.is_live(voter), core.client.is_lossy(voter), is_new)
+                });
                 let (true, Some(successor), true) = (is_leader, successor, hand_overs.count < 3) else {
                     return refuse(format!("the members of group {group} can't be changed so"));
                 };

@@ -235,7 +235,8 @@ impl ClusterAdmin {
     /// Takes the steps of a plan until none is left, and deletes it. Where it was undone here, the reason is answered.
     async fn follow(&self, group: u64, plan: Plan, heir: Option<NodeId>) -> Result<Option<String>, KvError> {
         let mut tries = Tries::within(CATCH_UP_WITHIN);
-        let (mut answered, mut hand_overs, mut undone) = (Instant::now(), HandOvers::to(heir), None);
+        let (mut answered, mut hand_overs, mut undone) =
+            (Instant::now(), HandOvers::of_move(plan.to, heir), None);
         let ended = loop {
             // The descriptor is read first, so that a step is refused if the members change after the looks below.
             let shard = self.shard_of(group).await?;

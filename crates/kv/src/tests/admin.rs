@@ -263,7 +263,8 @@ async fn a_replica_moves_in_single_steps_and_a_leader_hands_over_first() {
         "g3 ChangeReplica n1 to Some(ReadOnly)",
         "g3 ChangeReplica n1 to Some(Voter)",
         "g3 ChangeReplica n2 to None",
-        "g3 TransferLeader to n1",
+        // The new replica may still abstain.
+        "g3 TransferLeader to n3",
         "g3 ChangeReplica n2 to None",
     ];
     assert_eq!(steps, expected, "{trace}");
