@@ -211,6 +211,8 @@ impl Tries {
         let deadline = self.note_failure(Instant::now());
         let other = self.wait_limits.unless_stopped(other);
         let done = tokio::time::timeout_at(deadline, other).await;
+        // No shard has worked on the request meanwhile, so the wait is no gap in the series.
+        self.failing = self.failing.map(|(began, _)| (began, Instant::now()));
         done.unwrap_or_else(|_| Err(KvError::Unavailable { detail: detail.into() }))
     }
 

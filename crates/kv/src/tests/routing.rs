@@ -232,6 +232,20 @@ async fn a_request_that_always_breaks_its_connection_is_given_up() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn the_wait_for_another_search_counts_against_the_time_limit() {
+    let (fake, gateway) = warm_cluster().await;
+    fake.state.lock().dead.extend([1, 2, 3].map(node));
+    let (first, second) = (begin(&gateway), begin(&gateway));
+    let limit = crate::limits::GIVE_UP_AFTER;
+    let later = async {
+        tokio::time::sleep(limit / 4).await;
+        tokio::time::timeout(limit + limit / 4, second.get(k("i"), Locking::SHARED)).await
+    };
+    let (_, read) = tokio::join!(first.get(k("i"), Locking::SHARED), later);
+    assert!(matches!(read, Ok(Err(KvError::Unavailable { .. }))), "{read:?}");
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_lookup_reads_on_behind_an_empty_page_of_the_map() {
     let (fake, gateway) = warm_cluster().await;
     let resume = Some(meridian_keys::meta_lookup_span(&k("j")));
