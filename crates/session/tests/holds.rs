@@ -318,6 +318,18 @@ async fn a_restore_holds_the_objects_and_roles_that_it_borrows() {
     run(&mut s, "drop table t; drop function four; drop role if exists bystander").await;
 }
 
+#[tokio::test(start_paused = true)]
+async fn a_database_keeps_an_extension_that_it_gets_while_it_is_restored() {
+    let (world, place) = (World::new().await, Place::new("late-extension"));
+    let mut s = world.session().await;
+    run(&mut s, "create table t (id int primary key); insert into t values (1)").await;
+    run(&mut s, &format!("backup database defaultdb into {}", place.url())).await;
+    run(&mut s, "drop table t").await;
+    let restore = format!("restore database defaultdb from {}", place.url());
+    check_holds(&world, &restore, &[], &["create extension hstore"]).await;
+    assert_eq!(value(&mut s, "select count(*) from pg_extension where extname = 'hstore'").await, "1");
+}
+
 #[tokio::test]
 async fn a_restore_refuses_another_function_below_a_constraint() {
     let ((_world, mut s), place) = (furnished(World::new().await).await, Place::new("other-function"));

@@ -67,6 +67,19 @@ impl Landed {
         changed.map(|role| CatalogChange::ReplaceRole(Box::new(role))).collect()
     }
 
+    /// Lets the empty databases that are filled keep the slots and extensions that they have in the `latest` catalog.
+    /// Returns `false` if there is no such database.
+    pub fn keep_present(&mut self, latest: &CatalogSnapshot) -> bool {
+        let mut fills = false;
+        for change in &mut self.changes {
+            if let CatalogChange::ReplaceDatabase(database) = change {
+                *database = with_present(database, latest);
+                fills = true;
+            }
+        }
+        fills
+    }
+
     /// The foreign keys of the new tables.
     pub fn foreign_keys(&self) -> impl Iterator<Item = &ForeignKeyDesc> {
         self.tables.values().flat_map(|table| &table.foreign_keys)
@@ -457,7 +470,8 @@ impl Landing {
             let old = descriptor.id();
             let is_there = choice.replaced.contains(&old);
             let descriptor = match renumber.descriptor(descriptor) {
-                Descriptor::Database(database) => Descriptor::Database(with_present(&database, now)),
+                // The backup's slots stay behind.
+                Descriptor::Database(database) => Descriptor::Database(database.with_logged_slots(&[])),
                 other => other,
             };
             next.push((descriptor.id(), Some(descriptor.clone()), None));
@@ -480,9 +494,9 @@ impl Landing {
     }
 }
 
-/// A restored database with the slots and extensions of the empty one that it fills. The backup's slots stay behind.
+/// A restored database with the slots and extensions of the empty one that it fills.
 fn with_present(database: &DatabaseDesc, now: &CatalogSnapshot) -> DatabaseDesc {
-    let Some(present) = now.database_by_id(database.id) else { return database.with_logged_slots(&[]) };
+    let Some(present) = now.database_by_id(database.id) else { return database.clone() };
     let mut merged = database.with_logged_slots(&present.logged_slots());
     for (name, schema) in &present.notes.extensions {
         if !merged.notes.extensions.contains_key(name) {

@@ -343,8 +343,9 @@ async fn restore(
     let outside = landed.foreign_keys().filter(|key| now.table(key.parent).is_some());
     let mut changes = foreign_key::parents(&latest, outside, TableId(0))?;
     let of_roles = if is_copy { Vec::new() } else { landed.role_changes(&latest) };
-    // A role that another session changes at this very moment is not overwritten: the job begins again.
-    let planned_on = (!of_roles.is_empty()).then(|| latest.version());
+    let fills_database = landed.keep_present(&latest);
+    // A role or a database that another session changes at this very moment is not overwritten: the job begins again.
+    let planned_on = (fills_database || !of_roles.is_empty()).then(|| latest.version());
     changes.extend(landed.changes.into_iter().chain(of_roles));
     changes.push(running.over(None)?);
     changes.extend(super::lost_parts::follow_up(services, running, &plan)?);
