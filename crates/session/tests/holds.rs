@@ -330,6 +330,24 @@ async fn a_database_keeps_an_extension_that_it_gets_while_it_is_restored() {
     assert_eq!(value(&mut s, "select count(*) from pg_extension where extname = 'hstore'").await, "1");
 }
 
+#[tokio::test(start_paused = true)]
+async fn a_restore_fails_if_its_extension_goes_or_a_type_takes_its_name() {
+    for (change, state) in [("drop extension citext", "42704"), ("create type t as enum ('a')", "42710")] {
+        let (world, place) = (World::new().await, Place::new(&format!("overtaken-{state}")));
+        let mut s = world.session().await;
+        run(&mut s, "create extension citext").await;
+        run(&mut s, "create table t (name citext); insert into t values ('a')").await;
+        run(&mut s, &format!("backup table t into {}", place.url())).await;
+        run(&mut s, "drop table t").await;
+        let restore = format!("restore table t from {}", place.url());
+        let told = beside(&world, &restore, async |other| {
+            run(other, change).await;
+        });
+        let told = told.await;
+        assert!(told.contains(&format!("ERROR {state}")), "{change}: {told}");
+    }
+}
+
 #[tokio::test]
 async fn a_restore_refuses_another_function_below_a_constraint() {
     let ((_world, mut s), place) = (furnished(World::new().await).await, Place::new("other-function"));

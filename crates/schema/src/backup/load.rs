@@ -339,6 +339,10 @@ async fn restore(
     if !holds.are_kept(&now, &latest) {
         return abandon(services, running, &plan).await.map(|()| None);
     }
+    // No hold keeps an extension, or the name of a table's row type.
+    if plan.kind == Scope::TABLES {
+        Landing::new(&carried, &wanted(&plan), &latest)?;
+    }
     // A table that is referred to gets another version, so that its writers know.
     let outside = landed.foreign_keys().filter(|key| now.table(key.parent).is_some());
     let mut changes = foreign_key::parents(&latest, outside, TableId(0))?;
