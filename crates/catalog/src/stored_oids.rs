@@ -9,6 +9,7 @@ use meridian_datum::DataType;
 use meridian_datum::plain::text_search::SearchKind;
 
 use crate::ids::ObjectId;
+use crate::role::RoleId;
 
 /// Where the string literals and quoted names of a text stand, with their quotes.
 pub fn quoted(text: &str) -> Vec<Range<usize>> {
@@ -52,6 +53,7 @@ fn literals(text: &str) -> Vec<(Range<usize>, u32, DataType)> {
                 "regoperator" => DataType::RegOperator,
                 "regcollation" => DataType::RegCollation,
                 "regnamespace" => DataType::RegNamespace,
+                "regrole" => DataType::RegRole,
                 "regconfig" => SearchKind::Configuration.data_type(),
                 "regdictionary" => SearchKind::Dictionary.data_type(),
                 _ => return None,
@@ -61,9 +63,20 @@ fn literals(text: &str) -> Vec<(Range<usize>, u32, DataType)> {
     quoted(text).into_iter().filter_map(literal).collect()
 }
 
-/// The objects that a stored text names by oid.
+/// The objects that a stored text names by oid. Roles have no descriptors, and are left out.
 pub(crate) fn objects(text: &str) -> impl Iterator<Item = ObjectId> {
-    literals(text).into_iter().map(|(_, oid, _)| ObjectId(oid))
+    literals(text)
+        .into_iter()
+        .filter(|(.., ty)| !matches!(ty, DataType::RegRole))
+        .map(|(_, oid, _)| ObjectId(oid))
+}
+
+/// The roles that a stored text names by oid.
+pub(crate) fn roles(text: &str) -> impl Iterator<Item = RoleId> {
+    literals(text)
+        .into_iter()
+        .filter(|(.., ty)| matches!(ty, DataType::RegRole))
+        .map(|(_, oid, _)| RoleId(oid))
 }
 
 /// The text with names in the places of oids.

@@ -282,3 +282,21 @@ async fn a_shared_sequence_is_not_split_in_silence() {
     let told = saved.run("restore table o from PLACE").await;
     assert!(told.contains("use a copy, \"o_id_seq1\""), "{told}");
 }
+
+#[tokio::test]
+async fn constants_follow_a_role_that_has_another_oid() {
+    let schema = "create role former; alter role former rename to app;
+        create table t (r regrole default 'app'::regrole check (r = 'app'::regrole));
+        insert into t default values";
+    let mut saved = Saved::new("regrole", schema).await;
+    for statement in ["drop table t", "drop role app", "create role app"] {
+        saved.run(statement).await;
+    }
+    let told = saved.run("restore table t from PLACE").await;
+    assert!(told.contains("is not valid yet"), "{told}");
+    saved.run("restore database defaultdb from PLACE into other").await;
+    saved.connect("other").await;
+    saved.run("insert into t default values").await;
+    assert_eq!(saved.row("select count(*) from t where r = 'app'::regrole").await, "2");
+    assert_eq!(saved.row("select pg_get_expr(adbin, adrelid) from pg_attrdef").await, "'app'::regrole");
+}

@@ -12,6 +12,7 @@ use crate::ids::{ColumnId, DatabaseId, FIRST_USER_OID, ObjectId, SchemaId, Table
 use crate::notes::Part;
 use crate::object::{Object, TypeKind};
 use crate::references::{Bond, Reference};
+use crate::role::RoleId;
 use crate::row_type;
 use crate::snapshot::{CatalogSnapshot, Relation};
 use crate::stored_oids;
@@ -279,17 +280,18 @@ impl<'a> Chooser<'a> {
 
     /// Constants of `regclass` and similar types get new oids, while the rows keep theirs. So a check may fail for them.
     fn doubt_checks_of_oids(&mut self) {
-        let old = self.old;
+        let (old, now, is_own) = (self.old, self.now, self.is_own);
         let Choice { made, there, unproven, notices, .. } = &mut self.choice;
         let moves = |id: ObjectId| id.0 >= FIRST_USER_OID && there.get(&id.0) != Some(&id.0);
+        let may_move = |role: RoleId| !is_own || now.roles().get(role).is_none();
+        let changes =
+            |expr: &str| stored_oids::objects(expr).any(moves) || stored_oids::roles(expr).any(may_move);
         let has_oids = |ty: &DataType| ty.base().is_oid_like() || ty.holds_names();
         for table in made.iter().filter_map(|id| old.table(TableId(*id))) {
             if !table.columns.iter().any(|column| has_oids(&column.ty)) {
                 continue;
             }
-            for check in
-                table.checks.iter().filter(|c| c.validated && stored_oids::objects(&c.expr).any(moves))
-            {
+            for check in table.checks.iter().filter(|c| c.validated && changes(&c.expr)) {
                 unproven.push(check.oid);
                 notices.push(format!(
                     "check \"{}\" of table \"{}\" is not valid yet: an object that it names has another oid",

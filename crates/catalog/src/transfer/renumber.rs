@@ -88,6 +88,9 @@ impl Renumber<'_> {
     /// SQL text, which names types and relations by their numbers.
     fn text(&self, text: String) -> String {
         let renumbered = |oid: u32, ty: &DataType| {
+            if matches!(ty, DataType::RegRole) {
+                return (self.role)(RoleId(oid)).0.to_string();
+            }
             let array = if matches!(ty, DataType::RegType) { oid & row_type::ARRAY } else { 0 };
             ((self.id)(oid & !array) | array).to_string()
         };
