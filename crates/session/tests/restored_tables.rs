@@ -300,3 +300,17 @@ async fn constants_follow_a_role_that_has_another_oid() {
     assert_eq!(saved.row("select count(*) from t where r = 'app'::regrole").await, "2");
     assert_eq!(saved.row("select pg_get_expr(adbin, adrelid) from pg_attrdef").await, "'app'::regrole");
 }
+
+#[tokio::test]
+async fn tables_that_go_into_another_schema_share_their_types_and_functions() {
+    let schema = "create function ok(int) returns bool immutable language sql as 'select $1 > 0';
+        create type mood as enum ('calm'); create table t (m mood, v int check (ok(v)));
+        insert into t values ('calm', 1)";
+    let mut saved = Saved::new("moved", schema).await;
+    saved.run("create database other").await;
+    saved.connect("other").await;
+    saved.run("create schema earlier").await;
+    saved.run("restore table t from PLACE into earlier.one").await;
+    saved.run("restore table t from PLACE into earlier.two").await;
+    assert_eq!(saved.row("select count(*) from earlier.one join earlier.two using (m)").await, "1");
+}

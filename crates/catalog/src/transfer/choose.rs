@@ -403,6 +403,14 @@ impl<'a> Chooser<'a> {
         }
     }
 
+    /// The schemas here that may have an object of a schema of the backup: that of the same name, and then the one into
+    /// which the object would be restored.
+    pub(super) fn homes(&self, schema: SchemaId, into: DatabaseId) -> Vec<SchemaId> {
+        let same = self.old.schema_by_id(schema).and_then(|old| self.now.schema(into, &old.name));
+        let moved = self.moved.filter(|(from, _)| *from == schema).map(|(_, to)| to);
+        same.map(|same| same.id).into_iter().chain(moved).collect()
+    }
+
     /// Looks for what is needed under its name. False where it has to be made.
     fn find(&mut self, by: u32, needed: ObjectId, into: DatabaseId) -> Result<bool> {
         let place = |schema: SchemaId| {
@@ -423,8 +431,8 @@ impl<'a> Chooser<'a> {
             return Ok(there.is_some());
         }
         let Some(object) = self.old.object(needed) else { return self.find_index(by, needed, into) };
-        let (head, schema) = (object.head(), place(object.head().schema));
-        let there = schema.and_then(|schema| match object {
+        let head = object.head();
+        let there = self.homes(head.schema, into).into_iter().find_map(|schema| match object {
             Object::Type(_) => self.now.type_in(schema, &head.name).cloned(),
             Object::TextSearch(own) => self.now.search_object_in(own.kind(), schema, &head.name).cloned(),
             Object::Collation(_) => self.now.collation_in(schema, &head.name).cloned(),
@@ -443,6 +451,8 @@ impl<'a> Chooser<'a> {
                     self.now.operators().filter(|o| o.head.schema == schema && o.head.name == head.name);
                 same.find(|o| types(o) == types(operator)).cloned().map(Object::Operator)
             }
+            // A copy of these can take another name, so a namesake in the table's new schema does not stand for them.
+            Object::View(_) | Object::Sequence(_) if place(head.schema) != Some(schema) => None,
             Object::View(_) | Object::Sequence(_) => match self.now.relation_in(schema, &head.name) {
                 Some(Relation::Object(there)) if there.kind() == object.kind() => Some(there),
                 _ => None,

@@ -66,7 +66,6 @@ impl Chooser<'_> {
         if old.inputs().filter_map(|p| p.ty.named_oid()).any(|oid| self.choice.made.contains(&oid)) {
             return None;
         }
-        let schema = self.now.schema(into, &self.old.schema_by_id(old.head.schema)?.name)?.id;
         let types = |r: &RoutineDesc| r.inputs().map(|p| p.ty.to_string()).collect::<Vec<_>>();
         // The types of its arguments may have been renamed.
         let is_itself = |r: &RoutineDesc| {
@@ -78,10 +77,10 @@ impl Chooser<'_> {
                         .is_none_or(|oid| old.ty.named_oid() == Some(oid) && self.stays(oid, into))
                 })
         };
-        self.now
-            .routines_in(schema, &old.head.name)
-            .map(|r| &**r)
-            .find(|r| types(r) == types(old) || is_itself(r))
+        self.homes(old.head.schema, into).into_iter().find_map(|schema| {
+            let mut named = self.now.routines_in(schema, &old.head.name).map(|r| &**r);
+            named.find(|r| types(r) == types(old) || is_itself(r))
+        })
     }
 }
 
