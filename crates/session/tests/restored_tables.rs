@@ -314,3 +314,13 @@ async fn tables_that_go_into_another_schema_share_their_types_and_functions() {
     saved.run("restore table t from PLACE into earlier.two").await;
     assert_eq!(saved.row("select count(*) from earlier.one join earlier.two using (m)").await, "1");
 }
+
+#[tokio::test]
+async fn a_read_only_session_backs_up_and_changes_no_schedule_or_key() {
+    let mut saved = Saved::new("read-only", "create table t (id int)").await;
+    saved.run("set default_transaction_read_only = on").await;
+    saved.run("backup table t into PLACE").await;
+    saved.fails("create schedule s for backup into PLACE every '1 day'", "25006").await;
+    saved.fails("drop schedule s", "25006").await;
+    saved.fails("alter backup in PLACE drop key 'file:///none'", "25006").await;
+}

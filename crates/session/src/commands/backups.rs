@@ -41,7 +41,8 @@ impl Client {
             if txn.is_block() || txn.attempt.has_run {
                 return Err(not_in_block(tag));
             }
-            if makes && txn.modes.read_only {
+            // BACKUP changes nothing that exists.
+            if txn.modes.read_only && !matches!(statement.action, BackupAction::Write(_)) {
                 return Err(read_only_violation(tag));
             }
             // The change that ends a restore waits for transactions on the old catalog, of which this one must not be
