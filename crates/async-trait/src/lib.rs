@@ -101,8 +101,10 @@ fn box_method(
     if let Some(body) = body {
         let moves = move_arguments(signature);
         // The first `return` fixes the type of the async block, so that the body's own returns are coerced to it.
+        // The box comes first, so that only the arguments are written to it. `Box::pin` would copy the whole future,
+        // because it must be able to drop it if the allocation fails.
         body.stmts = parse_quote! {
-            ::std::boxed::Box::pin(async move {
+            let __future = ::std::boxed::Box::write(::std::boxed::Box::new_uninit(), async move {
                 if let ::core::option::Option::Some(__output) = ::core::option::Option::None::<#output> {
                     return __output;
                 }
@@ -110,7 +112,8 @@ fn box_method(
                 let __output: #output = #body;
                 #[allow(unreachable_code)]
                 __output
-            })
+            });
+            ::std::boxed::Box::into_pin(__future)
         };
     }
     Ok(())
