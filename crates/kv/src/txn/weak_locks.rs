@@ -77,8 +77,9 @@ impl WeakLocks {
 
 impl TxnState {
     fn is_written_under_weak_lock(&self, key: &Key) -> bool {
-        self.buffer.get(key).is_some_and(Option::is_some)
-            && (self.weak.has_row(key) || self.weak.spans.contains(key))
+        // The buffer comes last: that of a large INSERT is long, and it has no weak locks.
+        (self.weak.has_row(key) || self.weak.spans.contains(key))
+            && self.buffer.get(key).is_some_and(Option::is_some)
     }
 }
 
