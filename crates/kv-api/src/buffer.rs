@@ -346,7 +346,11 @@ impl WriteBuffer {
 
     /// Like [`WriteBuffer::get`], among the writes that a sight shows.
     pub fn seen(&self, key: &Key, sight: Sight) -> Option<&Option<Bytes>> {
-        if self.map.is_empty() { None } else { self.shown(key, self.map.get(key)?, sight) }
+        // New rows mostly come in the order of their keys, and the end of the map is where a search costs most.
+        if key > self.map.last_key_value()?.0 {
+            return None;
+        }
+        self.shown(key, self.map.get(key)?, sight)
     }
 
     fn shown<'a>(&'a self, key: &Key, last: &'a Version, sight: Sight) -> Option<&'a Option<Bytes>> {
