@@ -59,6 +59,7 @@ impl ClockSnapshot {
     }
 
     /// The lower bound at `mono`, whether still valid or not.
+    #[inline]
     pub fn earliest_at(&self, mono: Mono) -> Timestamp {
         let extrapolated = if mono >= self.earliest_mono {
             let elapsed = mono.since(self.earliest_mono);
@@ -72,6 +73,7 @@ impl ClockSnapshot {
     }
 
     /// The upper bound at `mono`, whether still valid or not.
+    #[inline]
     pub fn latest_at(&self, mono: Mono) -> Timestamp {
         let elapsed = mono.since(self.latest_mono);
         (self.latest + elapsed + drift_allowance(elapsed, self.drift_ppm)).max(self.floor)
@@ -129,6 +131,7 @@ impl SharedClock {
     }
 
     /// The snapshot, `None` while unsure.
+    #[inline]
     pub fn snapshot(&self) -> Option<ClockSnapshot> {
         loop {
             let before = self.sequence.load(Ordering::Acquire);
@@ -136,7 +139,7 @@ impl SharedClock {
                 let v: [u64; 7] = std::array::from_fn(|i| self.fields[i].load(Ordering::Relaxed));
                 fence(Ordering::Acquire);
                 if self.sequence.load(Ordering::Relaxed) == before {
-                    return (v != [0; 7]).then(|| ClockSnapshot {
+                    return v.iter().any(|field| *field != 0).then(|| ClockSnapshot {
                         earliest_mono: Mono::from_nanos(v[0]),
                         earliest: Timestamp::from_nanos(v[1]),
                         latest_mono: Mono::from_nanos(v[2]),
@@ -152,7 +155,6 @@ impl SharedClock {
     }
 
     /// Absolute time at `mono`, `None` while the clock is unsure. Read the oscillator right before.
-    #[inline]
     pub fn now(&self, mono: Mono) -> Option<TtInterval> {
         self.snapshot()?.now(mono)
     }

@@ -181,6 +181,7 @@ impl TtInterval {
     ///
     /// # Panics
     /// When `earliest > latest`: such an interval holds no time, and whoever built it has a bug.
+    #[inline]
     pub fn new(earliest: Timestamp, latest: Timestamp) -> Self {
         assert!(earliest <= latest, "empty TrueTime interval: earliest {earliest} is after latest {latest}");
         TtInterval { earliest, latest }
