@@ -39,6 +39,16 @@ pub fn cast(
         return Ok(Datum::Null);
     }
     meridian_budget::reserve(value.shallow_size());
+    // Arithmetic on numerics makes these two casts for each row, and looking at the types would cost more than they do.
+    match (&value, from, to) {
+        (Datum::Int(v), DataType::Int2 | DataType::Int4 | DataType::Int8, DataType::Numeric(None)) => {
+            return Ok(Datum::Numeric((*v).into()));
+        }
+        (Datum::Numeric(v), DataType::Numeric(None), DataType::Numeric(Some(modifier))) => {
+            return Ok(Datum::Numeric(v.with_modifier(*modifier)?));
+        }
+        _ => {}
+    }
     let converted = if from.same_type(to) {
         value
     } else if let (DataType::Unknown, Datum::Text(text)) = (from, &value) {
