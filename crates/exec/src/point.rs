@@ -87,17 +87,11 @@ impl CompiledPoint {
         match &stmt.planned.plan {
             StatementPlan::PointSelect(p) => Ok((self.select(stmt.ctx(), p).await?, 0)),
             // Boxed to keep the future of a SELECT small: each enclosing future copies it.
-            _ => self.write_boxed(stmt).await,
+            _ => self.write(stmt).await,
         }
     }
 
-    fn write_boxed<'a>(
-        &'a self,
-        stmt: &'a Statement,
-    ) -> futures::future::BoxFuture<'a, Result<(Option<Batch>, u64)>> {
-        Box::pin(self.write(stmt))
-    }
-
+    #[async_trait::boxed]
     async fn write(&self, stmt: &Statement) -> Result<(Option<Batch>, u64)> {
         self.writable.clone()?;
         stmt.open_sight();

@@ -107,7 +107,12 @@ impl Execution {
     /// The same for a caller that stops after `wanted` rows.
     pub(crate) fn start_for(statement: Arc<Statement>, wanted: usize) -> Self {
         statement.share(&statement);
-        let rows = Producer::new(|slot| Box::pin(crate::contained(drive(statement.clone(), slot, wanted))));
+        let rows = Producer::new(|slot| {
+            // The box comes first, so that this large future is not copied into it.
+            let driven =
+                Box::write(Box::new_uninit(), crate::contained(drive(statement.clone(), slot, wanted)));
+            Box::into_pin(driven)
+        });
         let computed = if statement.planned.is_costly { LONG_WHEN_BUSY } else { Duration::ZERO };
         Execution { statement, steps: Some(Steps { rows, computed }), permit: None }
     }

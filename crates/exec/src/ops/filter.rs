@@ -2,12 +2,13 @@
 
 use std::sync::Arc;
 
+use async_trait::boxed;
 use meridian_datum::{Batch, Column, Datum, Result, SqlError, SqlState};
 use meridian_plan::{Expr, PlanMethod};
 
 use super::cutoff::Cutoff;
 use super::partial::Partial;
-use super::{BoxOperator, JoinFilter, Next, Operator};
+use super::{BoxOperator, JoinFilter, Operator};
 use super::{Pieces, rows_like};
 use crate::context::Ctx;
 use crate::eval::{Resolved, Row};
@@ -120,17 +121,16 @@ pub(crate) async fn keep(ctx: Ctx<'_>, condition: &Expr, batch: Batch) -> Result
 }
 
 impl Operator for FilterOp<'_> {
-    fn next(&mut self) -> Next<'_> {
-        Box::pin(async move {
-            while let Some(batch) = self.input.next(usize::MAX).await? {
-                self.ctx.stmt.checkpoint().await?;
-                let kept = keep(self.ctx, self.condition, batch).await?;
-                if !kept.is_empty() {
-                    return Ok(Some(kept));
-                }
+    #[boxed]
+    async fn next(&mut self) -> Result<Option<Batch>> {
+        while let Some(batch) = self.input.next(usize::MAX).await? {
+            self.ctx.stmt.checkpoint().await?;
+            let kept = keep(self.ctx, self.condition, batch).await?;
+            if !kept.is_empty() {
+                return Ok(Some(kept));
             }
-            Ok(None)
-        })
+        }
+        Ok(None)
     }
 
     fn limit(&mut self, rows: usize) {
@@ -273,23 +273,21 @@ pub(crate) async fn project(ctx: Ctx<'_>, exprs: &[Expr], batch: &Batch) -> Resu
 }
 
 impl Operator for ProjectOp<'_> {
-    fn next(&mut self) -> Next<'_> {
-        Box::pin(async move {
-            if self.is_idle {
-                return self.input.next(usize::MAX).await;
-            }
-            if let Some(piece) = self.out.take(usize::MAX) {
-                return Ok(Some(piece));
-            }
-            let Some(out) = self.compute().await? else { return Ok(None) };
-            if self.rows_max != usize::MAX {
-                self.rows_max =
-                    rows_like(&out).min(self.rows_max.saturating_mul(8)).min(super::BATCH_ROWS.get());
-                self.ctx.stmt.checkpoint().await?;
-            }
-            self.out = Pieces::of(out);
-            Ok(self.out.take(usize::MAX))
-        })
+    #[boxed]
+    async fn next(&mut self) -> Result<Option<Batch>> {
+        if self.is_idle {
+            return self.input.next(usize::MAX).await;
+        }
+        if let Some(piece) = self.out.take(usize::MAX) {
+            return Ok(Some(piece));
+        }
+        let Some(out) = self.compute().await? else { return Ok(None) };
+        if self.rows_max != usize::MAX {
+            self.rows_max = rows_like(&out).min(self.rows_max.saturating_mul(8)).min(super::BATCH_ROWS.get());
+            self.ctx.stmt.checkpoint().await?;
+        }
+        self.out = Pieces::of(out);
+        Ok(self.out.take(usize::MAX))
     }
 
     fn limit(&mut self, rows: usize) {
@@ -356,32 +354,31 @@ impl<'a> LimitOp<'a> {
 }
 
 impl Operator for LimitOp<'_> {
-    fn next(&mut self) -> Next<'_> {
-        Box::pin(async move {
-            let (mut skip, mut pass) = match self.left {
-                Some(left) => left,
-                None => {
-                    let pass = limit_value(self.ctx, self.limit).await?.unwrap_or(u64::MAX);
-                    (offset_value(self.ctx, self.offset).await?, pass)
-                }
-            };
-            let mut out = None;
-            while pass > 0 {
-                self.input.limit(usize::try_from(skip.saturating_add(pass)).unwrap_or(usize::MAX));
-                let Some(batch) = self.input.next().await? else { break };
-                let from = skip.min(batch.len() as u64);
-                let to = (from + pass.min(u64::MAX - from)).min(batch.len() as u64);
-                skip -= from;
-                if from == to {
-                    continue;
-                }
-                pass -= to - from;
-                let whole = from == 0 && to == batch.len() as u64;
-                out = Some(if whole { batch } else { batch.slice(from as usize..to as usize) });
-                break;
+    #[boxed]
+    async fn next(&mut self) -> Result<Option<Batch>> {
+        let (mut skip, mut pass) = match self.left {
+            Some(left) => left,
+            None => {
+                let pass = limit_value(self.ctx, self.limit).await?.unwrap_or(u64::MAX);
+                (offset_value(self.ctx, self.offset).await?, pass)
             }
-            self.left = Some((skip, if out.is_none() { 0 } else { pass }));
-            Ok(out)
-        })
+        };
+        let mut out = None;
+        while pass > 0 {
+            self.input.limit(usize::try_from(skip.saturating_add(pass)).unwrap_or(usize::MAX));
+            let Some(batch) = self.input.next().await? else { break };
+            let from = skip.min(batch.len() as u64);
+            let to = (from + pass.min(u64::MAX - from)).min(batch.len() as u64);
+            skip -= from;
+            if from == to {
+                continue;
+            }
+            pass -= to - from;
+            let whole = from == 0 && to == batch.len() as u64;
+            out = Some(if whole { batch } else { batch.slice(from as usize..to as usize) });
+            break;
+        }
+        self.left = Some((skip, if out.is_none() { 0 } else { pass }));
+        Ok(out)
     }
 }

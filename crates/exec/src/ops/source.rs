@@ -1,9 +1,10 @@
 //! Operators without input: VALUES, common table expressions.
 
+use async_trait::boxed;
 use meridian_datum::{Batch, Column, DataType, Result};
 use meridian_plan::Expr;
 
-use super::{BATCH_ROWS, BoxOperator, Next, Operator, build};
+use super::{BATCH_ROWS, BoxOperator, Operator, build};
 use crate::context::Ctx;
 use crate::eval::Row;
 use crate::spill::{RowStore, Spent, StoredRows};
@@ -22,46 +23,44 @@ impl<'a> ValuesOp<'a> {
 }
 
 impl Operator for ValuesOp<'_> {
-    fn next(&mut self) -> Next<'_> {
-        Box::pin(async move {
-            let most =
-                if self.ctx.stmt.takes_single_rows() { 1 } else { BATCH_ROWS.piece_of(self.rows.len()) };
-            let chunk = &self.rows[..self.rows.len().min(most)];
-            if chunk.is_empty() {
-                return Ok(None);
+    #[boxed]
+    async fn next(&mut self) -> Result<Option<Batch>> {
+        let most = if self.ctx.stmt.takes_single_rows() { 1 } else { BATCH_ROWS.piece_of(self.rows.len()) };
+        let chunk = &self.rows[..self.rows.len().min(most)];
+        if chunk.is_empty() {
+            return Ok(None);
+        }
+        if let [only] = chunk
+            && crate::later_formats::depend_on_order(only)
+        {
+            self.rows = &self.rows[1..];
+            return Box::pin(super::filter::rows_in_order(self.ctx, only, None)).await.map(Some);
+        }
+        let mut out = Batch::with_capacity(self.types, chunk.len());
+        let mut bytes = 0;
+        for row in chunk {
+            if super::BATCH_BYTES.is_reached_by(bytes) {
+                break;
             }
-            if let [only] = chunk
-                && crate::later_formats::depend_on_order(only)
-            {
-                self.rows = &self.rows[1..];
-                return Box::pin(super::filter::rows_in_order(self.ctx, only, None)).await.map(Some);
+            self.rows = &self.rows[1..];
+            if row.is_empty() {
+                out.push_empty_row();
+                continue;
             }
-            let mut out = Batch::with_capacity(self.types, chunk.len());
-            let mut bytes = 0;
-            for row in chunk {
-                if super::BATCH_BYTES.is_reached_by(bytes) {
-                    break;
-                }
-                self.rows = &self.rows[1..];
-                if row.is_empty() {
-                    out.push_empty_row();
-                    continue;
-                }
-                let resolved = self.ctx.resolve_row(row, Row::None).await?;
-                let scope = self.ctx.scope_with(&resolved);
-                scope.eval.interruptible(|| {
-                    out.push_with(|columns: &mut [Column]| {
-                        for (e, c) in row.iter().zip(columns) {
-                            let value = scope.datum(e, Row::None)?;
-                            bytes += value.heap_size();
-                            c.push(value);
-                        }
-                        Ok(())
-                    })
-                })?;
-            }
-            Ok(Some(out))
-        })
+            let resolved = self.ctx.resolve_row(row, Row::None).await?;
+            let scope = self.ctx.scope_with(&resolved);
+            scope.eval.interruptible(|| {
+                out.push_with(|columns: &mut [Column]| {
+                    for (e, c) in row.iter().zip(columns) {
+                        let value = scope.datum(e, Row::None)?;
+                        bytes += value.heap_size();
+                        c.push(value);
+                    }
+                    Ok(())
+                })
+            })?;
+        }
+        Ok(Some(out))
     }
 }
 
@@ -89,12 +88,11 @@ pub(crate) async fn cte_rows(ctx: Ctx<'_>, index: usize) -> Result<&StoredRows> 
 }
 
 impl Operator for CteScanOp<'_> {
-    fn next(&mut self) -> Next<'_> {
-        Box::pin(async move {
-            let rows = cte_rows(self.ctx, self.index).await?;
-            self.next += 1;
-            rows.get(self.ctx.stmt, self.next - 1).await
-        })
+    #[boxed]
+    async fn next(&mut self) -> Result<Option<Batch>> {
+        let rows = cte_rows(self.ctx, self.index).await?;
+        self.next += 1;
+        rows.get(self.ctx.stmt, self.next - 1).await
     }
 
     /// That of the WITH query, whichever of its readers has run it.
@@ -118,14 +116,13 @@ impl<'a> Gathered<'a> {
 }
 
 impl Operator for Gathered<'_> {
-    fn next(&mut self) -> Next<'_> {
-        Box::pin(async move {
-            if let Some(input) = self.input.take() {
-                self.rows = Some(RowStore::new(self.ctx.stmt).fill(self.ctx, input).await?);
-            }
-            let Some(rows) = &mut self.rows else { return Ok(None) };
-            self.next += 1;
-            rows.take(self.ctx.stmt, self.next - 1).await
-        })
+    #[boxed]
+    async fn next(&mut self) -> Result<Option<Batch>> {
+        if let Some(input) = self.input.take() {
+            self.rows = Some(RowStore::new(self.ctx.stmt).fill(self.ctx, input).await?);
+        }
+        let Some(rows) = &mut self.rows else { return Ok(None) };
+        self.next += 1;
+        rows.take(self.ctx.stmt, self.next - 1).await
     }
 }
