@@ -110,6 +110,11 @@ struct Fields<'a> {
 
 impl<'a> Fields<'a> {
     fn string(&mut self) -> Result<&'a str, SqlError> {
+        // Most names of portals and many of statements are empty.
+        if let [0, rest @ ..] = self.rest {
+            self.rest = rest;
+            return Ok("");
+        }
         let string = CStr::from_bytes_until_nul(self.rest);
         let string = string.map_err(|_| protocol_violation("invalid string in message"))?.to_bytes();
         self.rest = &self.rest[string.len() + 1..];
