@@ -101,8 +101,11 @@ impl Session {
         self.preserve_cursors(planned).await?;
         let (volatile, now) = (&mut self.client.volatile, self.client.clock.started);
         let seed = if self.txn.calls.is_nested() { volatile.inner_seed(now) } else { volatile.seed(now) };
-        let begun =
-            Begun(Arc::new(Statement::new(planned.clone(), self.environment(planned, params, seed)?)));
+        let begun = {
+            let environment = self.environment(planned, params, seed)?;
+            // This allocates first, where `Arc::new` would copy the large statement twice.
+            Begun(Arc::new_cyclic(|_| Statement::new(planned.clone(), environment)))
+        };
         if !planned.is_read_only && !self.txn.available.is_at_base() {
             begun.lock_targets().await?;
         }
