@@ -11,7 +11,7 @@ use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
 use std::time::Duration;
 
 use meridian_catalog::{Analysis, TableId};
-use meridian_types::ReadMostly;
+use meridian_types::{QuickMap, ReadMostly};
 use tokio::time::Instant;
 
 use crate::node::Services;
@@ -27,7 +27,7 @@ const FEW: u64 = 50;
 
 /// Rows written on this node, by table, that no other node knows of yet.
 #[derive(Debug, Default)]
-pub struct Written(ReadMostly<HashMap<TableId, Count>>);
+pub struct Written(ReadMostly<QuickMap<TableId, Count>>);
 
 #[derive(Debug, Default)]
 struct Count {

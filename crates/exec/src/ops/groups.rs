@@ -4,46 +4,11 @@ use std::hash::Hasher;
 
 use meridian_datum::{Batch, Column, DataType};
 use meridian_tuning::tunable;
-
-/// A quick hash for values that no adversary needs to be kept from: collisions cost time, not correctness, and the
-/// finaliser spreads low entropy over all bits.
-#[derive(Clone, Default)]
-pub(super) struct RowHasher(u64);
-
-const MULTIPLIER: u64 = 0x517c_c1b7_2722_0a95;
-
-impl Hasher for RowHasher {
-    fn write(&mut self, bytes: &[u8]) {
-        let mut chunks = bytes.chunks_exact(8);
-        for c in &mut chunks {
-            self.write_u64(u64::from_le_bytes(c.try_into().expect("a chunk has eight bytes")));
-        }
-        let tail = chunks.remainder().iter().fold(0, |tail, byte| tail << 8 | u64::from(*byte));
-        self.write_u64(tail ^ ((bytes.len() as u64) << 56));
-    }
-
-    fn write_u8(&mut self, v: u8) {
-        self.write_u64(u64::from(v));
-    }
-
-    fn write_i64(&mut self, v: i64) {
-        self.write_u64(v as u64);
-    }
-
-    fn write_u64(&mut self, v: u64) {
-        self.0 = (self.0.rotate_left(5) ^ v).wrapping_mul(MULTIPLIER);
-    }
-
-    fn finish(&self) -> u64 {
-        let mut z = self.0;
-        z = (z ^ (z >> 32)).wrapping_mul(0xd6e8_feb8_6659_fd93);
-        z ^ (z >> 32)
-    }
-}
+use meridian_types::QuickHasher;
 
 /// The hash of a row over some columns.
 pub(super) fn hash_row(columns: &[&Column], row: usize) -> u64 {
-    let mut hasher = RowHasher::default();
+    let mut hasher = QuickHasher::default();
     for c in columns {
         c.hash_row(row, &mut hasher);
     }
@@ -52,7 +17,7 @@ pub(super) fn hash_row(columns: &[&Column], row: usize) -> u64 {
 
 /// Hashes of all rows, column after column. Nodes exchange rows by them, so a change needs a new version of fragments.
 pub(crate) fn hash_rows(columns: &[&Column], len: usize) -> Vec<u64> {
-    let mut hashers = vec![RowHasher::default(); len];
+    let mut hashers = vec![QuickHasher::default(); len];
     for c in columns {
         c.hash_rows(&mut hashers);
     }

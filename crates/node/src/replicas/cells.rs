@@ -1,10 +1,10 @@
 //! The lists of a node's replicas, and of the spans that are about to get or lose one.
 
-use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use meridian_types::{GroupId, ReadMostly, Span};
+use meridian_types::{GroupId, QuickMap, ReadMostly, Span};
 use parking_lot::Mutex;
 
 use crate::housekeeping::REPLICAS_A_LOOK;
@@ -13,7 +13,7 @@ use crate::replicas::cell::Cell;
 /// Invariant: a list is locked after a cell, never before it.
 #[derive(Default)]
 pub(crate) struct Cells {
-    by_group: ReadMostly<HashMap<GroupId, Arc<Cell>>>,
+    by_group: ReadMostly<QuickMap<GroupId, Arc<Cell>>>,
     leading: Mutex<BTreeMap<GroupId, Arc<Cell>>>,
     /// The groups that this node leads and that do not rest.
     awake_leaders: Mutex<BTreeSet<GroupId>>,

@@ -1,12 +1,12 @@
 //! The prepared statements of a session, from Parse and from PREPARE.
 
-use std::collections::HashMap;
 use std::sync::Arc;
 
 use meridian_datum::{SqlError, SqlState};
 use meridian_plan::session::SessionStatement;
 use meridian_plan::{ParsedStatement, StatementPlan};
 use meridian_services::activity::PreparedInfo;
+use meridian_types::QuickMap;
 use parking_lot::Mutex;
 
 use crate::cache::CachedPlan;
@@ -51,7 +51,7 @@ impl Prepared {
 #[derive(Default)]
 pub(crate) struct PreparedStatements {
     /// The unnamed statement has the empty name.
-    pub(crate) by_name: HashMap<String, Arc<Prepared>>,
+    pub(crate) by_name: QuickMap<String, Arc<Prepared>>,
     bytes: usize,
     /// Counts the times that the client was told that no transaction is open. Until then PostgreSQL keeps the locks that
     /// a Parse has taken.

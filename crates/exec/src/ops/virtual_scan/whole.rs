@@ -7,9 +7,10 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use meridian_datum::Datum;
 use meridian_introspection::Rows;
 use meridian_tuning::tunable;
+use meridian_types::QuickHasher;
 use parking_lot::Mutex;
 
-use crate::ops::groups::{Chains, RowHasher};
+use crate::ops::groups::Chains;
 
 tunable! {
     /// Comparing a column with so many values costs about as much as hashing it.
@@ -25,7 +26,7 @@ pub(super) type Fixed = (usize, Vec<Datum>);
 type Hashed = (Vec<usize>, Arc<Chains>);
 
 fn hash_of<'d>(values: impl Iterator<Item = &'d Datum>) -> u64 {
-    let mut hasher = RowHasher::default();
+    let mut hasher = QuickHasher::default();
     values.for_each(|value| value.hash(&mut hasher));
     hasher.finish()
 }
