@@ -154,7 +154,7 @@ impl DdlBinder<'_> {
 
     /// The elements of a unique index, with a cast to `text` where a `citext` has an operator class of that type. Such a
     /// class tells cases apart, whereas an index compares as the types of its parts do.
-    pub(super) fn with_cases(
+    pub(super) fn telling_cases_apart(
         &mut self,
         elements: &[IndexElement],
         d: &Definition,

@@ -40,7 +40,7 @@ impl DdlBinder<'_> {
                 .with_hint("LOCALITY GLOBAL is for the indexes of REGIONAL BY ROW tables."));
         }
         let d = definition_of(self.ctx.snapshot, table);
-        let elements = if c.unique { self.with_cases(&c.columns, &d)? } else { c.columns.clone() };
+        let elements = if c.unique { self.telling_cases_apart(&c.columns, &d)? } else { c.columns.clone() };
         let (columns, expressions) = self.index_key(&super::collated_key::bare(&elements), &d)?;
         let types: Vec<DataType> = columns
             .iter()
