@@ -300,3 +300,26 @@ async fn a_bound_value_is_input_of_the_domain_that_types_it() {
     s.parse("", "select $1::code", &[]).await.unwrap();
     assert_eq!(s.bind("", "", params).await.unwrap_err().state.code(), "22001");
 }
+
+#[tokio::test]
+async fn a_bound_portal_never_turns_to_a_namesake() {
+    let world = World::new().await;
+    let mut s = shop(&world).await;
+    run_block(&mut s, "create schema other; create table other.a (id int primary key, n int)").await;
+    for (sql, answer) in [
+        ("select n from a", "ERROR 0A000"),
+        ("insert into a values (2, 0)", "ERROR 0A000"),
+        ("select m from b", "20\nSELECT 1"),
+    ] {
+        run_block(&mut s, "begin").await;
+        s.parse("", sql, &[]).await.unwrap();
+        s.bind("p", "", NO_PARAMS).await.unwrap();
+        run_block(&mut s, "set local search_path = other, public").await;
+        let mut sink = TextSink::default();
+        let outcome = s.execute("p", 0, &mut sink).await;
+        let out = outcome.map_or_else(|e| error_text(&e), |_| sink.out);
+        assert!(out.starts_with(answer), "{sql}: {out}");
+        sync(&mut s).await;
+        run_block(&mut s, "rollback").await;
+    }
+}

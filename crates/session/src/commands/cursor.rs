@@ -209,6 +209,7 @@ impl Session {
             (&portal.state, &portal.plan.planned.plan)
         {
             crate::carry::before_portal(self, &portal.plan.planned).await?;
+            self.check_bound_objects(&portal.plan)?;
             portal.plan = self.refresh(&portal.plan)?;
             self.client.note_commits_apart(&self.txn, &portal.plan.planned);
             let begun = self.begin(&portal.plan.planned, portal.params.clone()).await?;

@@ -379,6 +379,7 @@ impl Session {
             }
             self.load_past_catalog(parsed).await?;
         }
+        self.check_bound_objects(&portal.plan)?;
         let generic = self.plan_of_portal(&mut portal)?;
         portal.plan = self.plan_for(generic, &portal.params)?;
         let call = portal.call(name, max_rows);

@@ -3,13 +3,17 @@
 //! PostgreSQL starts a query at Bind. Here it starts at Execute, which nearly always follows at once. If a write comes
 //! in between, the query starts before that write, and is an open cursor from then on.
 
+use std::collections::BTreeSet;
+
 use async_trait::boxed;
 use meridian_datum::SqlError;
 use meridian_plan::session::SessionStatement;
 use meridian_plan::{PlannedStatement, StatementPlan};
 
 use crate::api::ResultSink;
+use crate::cache::CachedPlan;
 use crate::run::portal::{Portal, PortalState, Suspension};
+use crate::run::replan::plan_again;
 use crate::session::Session;
 use crate::txn::journal::{Call, Request};
 
@@ -46,6 +50,26 @@ impl Portal {
 }
 
 impl Session {
+    /// Refuses to start a portal whose text no longer means the objects that it was bound to. A plan is made again for
+    /// another `search_path` or role, and would silently read or write namesakes.
+    pub(crate) fn check_bound_objects(&self, bound: &CachedPlan) -> Result<(), SqlError> {
+        if bound.is_late
+            || self.txn.is_failed()
+            || bound.is_on_path(&self.client.settings.effective().profile)
+        {
+            return Ok(());
+        }
+        let Some(fresh) = plan_again(self, bound)? else { return Ok(()) };
+        let objects = |plan: &CachedPlan| plan.planned.uses.iter().copied().collect::<BTreeSet<_>>();
+        if objects(&fresh) == objects(bound) {
+            return Ok(());
+        }
+        Err(SqlError::unsupported(
+            "starting a portal under a search_path or role that gives it other objects",
+        )
+        .with_hint("Bind the statement again after the change."))
+    }
+
     /// `true` if a portal that is executed later could show this statement's writes.
     #[inline]
     pub(super) fn overtakes_portal(&self, planned: &PlannedStatement) -> bool {
@@ -81,6 +105,7 @@ impl Session {
     }
 
     async fn start_portal(&mut self, mut call: Call, sink: &mut dyn ResultSink) -> Result<(), SqlError> {
+        self.check_bound_objects(&call.plan)?;
         call.refresh(self)?;
         call.plan = self.plan_for(call.plan.clone(), &call.params)?;
         Box::pin(self.submit(Request::Run(call), sink)).await.map(drop)
