@@ -166,7 +166,10 @@ fn parse_parameters(packet: &[u8]) -> Result<(SessionParams, Vec<String>), SqlEr
                 )
             })
         };
-        let (name, value) = (text(name)?, text(value)?);
+        let name = text(name)?;
+        // Programs name themselves in the encoding of their system, and a mere label is no reason to refuse them.
+        let is_label = name == "application_name";
+        let value = if is_label { String::from_utf8_lossy(value).into_owned() } else { text(value)? };
         match name.as_str() {
             "user" => params.user = value,
             "database" => params.database = value,
@@ -242,6 +245,12 @@ mod tests {
         let mut answer = [0; 20];
         client.read_exact(&mut answer).await.unwrap();
         assert_eq!(&answer, b"v\0\0\0\x13\0\x03\0\x02\0\0\0\x01_pq_.x\0");
+    }
+
+    #[test]
+    fn a_program_may_name_itself_in_any_encoding() {
+        let (params, _) = parse_parameters(b"user\0ann\0application_name\0caf\xe9\0\0").unwrap();
+        assert_eq!(params.settings[0].1, "caf\u{fffd}");
     }
 
     #[test]
