@@ -323,3 +323,19 @@ async fn a_bound_portal_never_turns_to_a_namesake() {
         run_block(&mut s, "rollback").await;
     }
 }
+
+#[tokio::test]
+async fn the_level_is_serializable_only_where_the_session_has_chosen_it() {
+    let world = World::new().await;
+    let mut s = world.session().await;
+    run_block(&mut s, "set default_transaction_isolation = 'read committed'").await;
+    run_block(&mut s, "begin isolation level repeatable read read only").await;
+    let all = run_block(&mut s, "show all").await;
+    for line in ["\ntransaction_isolation | repeatable read", "\ntransaction_read_only | on"] {
+        assert!(all.contains(line), "{line}");
+    }
+    run_block(&mut s, "rollback").await;
+    run_block(&mut s, "begin isolation level repeatable read").await;
+    run_block(&mut s, "set transaction_isolation to default").await;
+    assert_eq!(value(&mut s, "show transaction_isolation").await, "read committed");
+}

@@ -81,7 +81,12 @@ impl Session {
                 "SHOW"
             }
             SessionStatement::ShowAll => {
-                let all = self.client.settings.lock().all();
+                let mut all = self.client.settings.lock().all();
+                for (name, value) in &mut all {
+                    if let Some(mode) = self.txn.modes.show(name) {
+                        *value = mode;
+                    }
+                }
                 let lines = all.iter().map(|(name, value)| [name, value, ""].map(Datum::from).into());
                 call.send(lines, &self.client.eval_context(&self.txn), sink)?;
                 "SHOW"
@@ -448,7 +453,8 @@ impl Client {
         let modes = TransactionModes::default();
         match name.to_ascii_lowercase().as_str() {
             "transaction_isolation" => {
-                let level = value.unwrap_or("serializable").to_ascii_lowercase();
+                let default = Modes::new(&self.settings.effective()).isolation;
+                let level = value.unwrap_or(&*default).to_ascii_lowercase();
                 // A trial assignment validates the value.
                 let mark = self.settings.lock().mark();
                 let mut settings = self.settings.lock();
