@@ -180,3 +180,14 @@ async fn a_restricted_role_lasts_exactly_as_long_as_its_transaction() {
     assert_eq!(value(&mut root, STATE).await, "rootrootorigin-1");
     assert_ne!(value(&mut root, "show work_mem").await, "9999kB");
 }
+
+#[tokio::test]
+async fn a_session_user_cannot_take_the_role_of_the_login() {
+    let (_world, mut root) = world().await;
+    run(&mut root, "set session authorization eve").await;
+    let out = run_block(&mut root, "set role root").await;
+    assert!(out.contains("ERROR 42501"), "{out}");
+    run(&mut root, "set role eve").await;
+    run(&mut root, "reset session authorization").await;
+    run(&mut root, "set role root").await;
+}

@@ -123,16 +123,16 @@ impl<'a> Setter<'a> {
             return Err(denied(format!("cannot set parameter \"{name}\" within {place}")));
         }
         let is_role = name == "role";
+        let own = if is_role { self.session_user } else { self.login };
         let value = value.filter(|wanted| !(name == table::RESTRICTED_ROLE && wanted.is_empty()));
-        let Some(wanted) = value.filter(|wanted| *wanted != self.login && !(is_role && *wanted == "none"))
-        else {
+        let Some(wanted) = value.filter(|wanted| *wanted != own && !(is_role && *wanted == "none")) else {
             return Ok(());
         };
         let roles = self.catalog.roles();
         let Some(role) = roles.named(wanted) else {
             return Err(SqlError::invalid_parameter(format!("role \"{wanted}\" does not exist")));
         };
-        let who = self.authority(if is_role { self.session_user } else { self.login });
+        let who = self.authority(own);
         if who.is_superuser() || is_role && roles.may_become(who.role, role.id) {
             return Ok(());
         }
