@@ -97,6 +97,7 @@ fn type_name(ty: &ast::DataType) -> String {
         A::BigInt(_) | A::Int8(_) => "int8",
         A::Real | A::Float4 => "float4",
         A::Float(ast::ExactNumberInfo::Precision(..=24)) => "float4",
+        A::Bit(_) => "bit",
         A::BitVarying(_) => "varbit",
         A::Float(_) | A::DoublePrecision | A::Float8 | A::Double(_) => "float8",
         A::Bool | A::Boolean => "bool",

@@ -113,3 +113,9 @@ select true and null, false and null, true or null, not null::bool
 [?column? | ?column? | ?column? | ?column?]
 NULL | f | t | NULL
 SELECT 1
+
+select 5::bit(3)
+----
+[bit]
+101
+SELECT 1
