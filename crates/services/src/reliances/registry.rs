@@ -312,17 +312,14 @@ impl Registry {
         let requests = state.closures.iter().map(|known| &known.request);
         let mut locks = requests.filter(|lock| lock.step() == Step::Close && lock.locks(object));
         // The holder of a lock writes without listing itself, so the next lock waits for it only at the rows. Two SHARE
-        // locks do not meet there, and a new row of a table without a key has no lock of its own.
-        if locks.clone().any(|lock| lock.pid == slot.pid) {
-            let mut written = slot.written.lock();
-            if written.shared.contains(&object) {
-                written.add(object, self);
-            }
+        // locks do not meet there, and a new row of a table without a key has no lock of its own. So the holder of one
+        // is a writer like any other. It passes a lock that waits for its own once `await_opening` has found that out.
+        if locks.clone().any(|lock| lock.pid == slot.pid) && !slot.written.lock().shared.contains(&object) {
             return Ok(());
         }
         if courtesy != Courtesy::None
             && !has(Bug::ClosureStopsNobody)
-            && let Some(first) = locks.find(|lock| !slot.holds_off(lock, u64::MAX))
+            && let Some(first) = locks.find(|lock| lock.pid != slot.pid && !slot.holds_off(lock, u64::MAX))
         {
             return Err(first.pid);
         }

@@ -45,7 +45,7 @@ impl WriteLocks {
         Ok(())
     }
 
-    /// Notes tables that the transaction has locked in SHARE mode. Other locks must wait for its writes of them.
+    /// Notes tables that the transaction has locked in SHARE mode. Its writes of them conflict with other locks.
     pub fn note_shared(&self, tables: impl IntoIterator<Item = ObjectId>) {
         self.slot.written.lock().shared.extend(tables);
     }

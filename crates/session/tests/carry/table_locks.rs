@@ -69,6 +69,15 @@ async fn a_share_lock_waits_for_the_writes_under_another() {
 }
 
 #[tokio::test]
+async fn a_write_under_a_share_lock_waits_for_another() {
+    let (_world, mut sessions) = three().await;
+    run(&mut sessions[0], "create table log (a int)").await;
+    run(&mut sessions[0], "begin; lock log in share mode").await;
+    run(&mut sessions[1], "begin; lock log in share mode").await;
+    behind(&mut sessions, "insert into log values (1)", "commit").await;
+}
+
+#[tokio::test]
 async fn a_read_only_block_locks_a_table_until_it_ends() {
     for level in ["read committed", "repeatable read"] {
         let (_world, mut sessions) = three().await;
