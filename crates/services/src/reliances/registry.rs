@@ -117,6 +117,8 @@ pub(super) struct Written {
     pub(super) objects: Vec<ObjectId>,
     /// The tables that the transaction has locked in SHARE mode.
     pub(super) shared: Vec<ObjectId>,
+    /// The tables that its schema changes guard. A guard's lock of the rows is a shared one too.
+    pub(super) guarded: Vec<ObjectId>,
     /// Takes the place of a reliance's number: [`Registry::last_closed`] at the transaction's first write.
     number: u64,
 }
@@ -314,8 +316,15 @@ impl Registry {
         // The holder of a lock writes without listing itself, so the next lock waits for it only at the rows. Two SHARE
         // locks do not meet there, and a new row of a table without a key has no lock of its own. So the holder of one
         // is a writer like any other. It passes a lock that waits for its own once `await_opening` has found that out.
-        if locks.clone().any(|lock| lock.pid == slot.pid) && !slot.written.lock().shared.contains(&object) {
-            return Ok(());
+        if locks.clone().any(|lock| lock.pid == slot.pid) {
+            let mut written = slot.written.lock();
+            if !written.shared.contains(&object) {
+                // A schema change must not wait here, since a block may wait for its scaffold outside the graph.
+                if written.guarded.contains(&object) {
+                    written.add(object, self);
+                }
+                return Ok(());
+            }
         }
         if courtesy != Courtesy::None
             && !has(Bug::ClosureStopsNobody)

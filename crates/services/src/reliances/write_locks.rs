@@ -50,10 +50,16 @@ impl WriteLocks {
         self.slot.written.lock().shared.extend(tables);
     }
 
+    /// Notes tables that the transaction guards. Other locks must wait for its writes of them.
+    pub fn note_guarded(&self, tables: impl IntoIterator<Item = ObjectId>) {
+        self.slot.written.lock().guarded.extend(tables);
+    }
+
     /// Lets the locks go on that wait for the transaction.
     pub fn release(&self) {
         let mut written = self.slot.written.lock();
         written.shared.clear();
+        written.guarded.clear();
         if !written.objects.is_empty() {
             written.objects.clear();
             if self.registry.has_locks.load(SeqCst) {

@@ -285,6 +285,7 @@ impl Session {
         // The guards come first, because triggers and functions of the change itself may read rows.
         let tables =
             if plan.stands_alone() { BTreeSet::new() } else { planned.guarded_tables(&statement.catalog) };
+        self.client.view.write_locks.note_guarded(tables.iter().map(|id| (*id).into()));
         if let Some(txn) = t.guard(tables, &services, &self.client.view.notices) {
             let observer = statement.eval.observer.clone();
             statement = statement.observed(txn, observer);
@@ -561,6 +562,7 @@ pub(crate) async fn guard_tables(session: &mut Session, tables: BTreeSet<TableId
     let statement =
         session.statement(&Arc::new(meridian_services::unattended::write_placeholder()), Vec::new())?;
     let (services, t) = (session.ddl_services(), &mut session.txn);
+    session.client.view.write_locks.note_guarded(tables.iter().map(|id| (*id).into()));
     t.guard(tables, &services, &session.client.view.notices);
     match t.guards.current() {
         Some(guarded) => statement.wait(guarded.lock_tables_read()).await,

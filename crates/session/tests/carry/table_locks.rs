@@ -78,6 +78,14 @@ async fn a_write_under_a_share_lock_waits_for_another() {
 }
 
 #[tokio::test]
+async fn a_share_lock_waits_for_the_writes_under_a_guard() {
+    let (_world, mut sessions) = three().await;
+    run(&mut sessions[0], "create table log (a int)").await;
+    run(&mut sessions[0], "begin; create index on log (a); table log; insert into log values (1)").await;
+    assert!(run_block(&mut sessions[2], "begin; lock log in share mode nowait").await.contains("55P03"));
+}
+
+#[tokio::test]
 async fn a_read_only_block_locks_a_table_until_it_ends() {
     for level in ["read committed", "repeatable read"] {
         let (_world, mut sessions) = three().await;
