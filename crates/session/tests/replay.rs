@@ -538,6 +538,23 @@ async fn a_copy_keeps_its_sequence_values() {
 }
 
 #[tokio::test]
+async fn a_copy_with_too_many_values_is_not_retried_behind_later_ones() {
+    let mut block = Block::new().await;
+    let draws = ["nextval('s')"; 33].join(", ");
+    block.run("create sequence s").await;
+    block.run(&format!("create table n (v int, ids bigint[] default array[{draws}])")).await;
+    for (later, told) in [("select 1", "COMMIT"), ("insert into n (v) values (2)", "more sequence values")] {
+        block.run("begin; update t set b = 0 where a = 1").await;
+        let rows = "1\n".repeat(2000);
+        assert_eq!(block.copy("copy n (v) from stdin", &[rows.as_bytes()]).await, "COPY 2000\n");
+        block.run(later).await;
+        block.wound("select 1").await;
+        let out = simple(&mut block.session, "commit").await;
+        assert!(out.contains(told), "{later}: {out}");
+    }
+}
+
+#[tokio::test]
 async fn a_copy_that_failed_is_met_again() {
     let mut block = Block::new().await;
     block.run("begin; update t set b = 0 where a = 1; savepoint s").await;

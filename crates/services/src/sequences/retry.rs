@@ -30,6 +30,8 @@ pub struct Drawn {
 impl Drawn {
     /// The bytes that a value counts against `transparent_retry_limit`.
     pub const CHARGE: usize = 16;
+    /// The values that a statement remembers for a retry. Beyond them a retry draws new ones.
+    pub const REMEMBERED_MAX: usize = 1 << 16;
 
     /// Notes that the client may have the value.
     pub fn show(&mut self) {

@@ -16,9 +16,6 @@ use super::retry::{Drawn, Trails, Verdict};
 use crate::peers::message::SpareValues;
 use crate::planted::{self, Bug};
 
-/// Values that a statement remembers for a retry. Beyond them a retry draws new values, which may change its answer.
-const REMEMBERED_MAX: usize = 1 << 16;
-
 /// So many values of a sequence with a cache travel with a visit. A request that draws more stays at its client's node.
 const SPARE_VALUES: usize = 32;
 
@@ -99,7 +96,7 @@ impl State {
             self.current.set(drawn.of, drawn.value);
             self.current.last = Some(drawn.of);
         }
-        if self.drawn.len() < REMEMBERED_MAX {
+        if self.drawn.len() < Drawn::REMEMBERED_MAX {
             self.drawn.push(drawn);
         }
     }

@@ -124,7 +124,8 @@ impl Client {
             self.promote_lone(txn, portals, sink);
         }
         // The steps of a query string lie after its start, so a replay does not lead there.
-        let lost = if resume.is_first { Some(Lost::NoBlock) } else { txn.journal.lost() };
+        let has_drawn = self.sequences.drawn_count() > 0;
+        let lost = if resume.is_first { Some(Lost::NoBlock) } else { txn.journal.lost_before(has_drawn) };
         let output = if resume.is_first && txn.is_implicit() { Output::Buffered } else { Output::Earlier };
         let may_undo = resume.statement.as_ref().is_some_and(|mark| mark.may_undo_writes(self));
         match decide(cause, effects, output, lost) {

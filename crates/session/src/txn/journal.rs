@@ -153,6 +153,8 @@ pub(crate) enum Lost {
     NewObject,
     /// COPY data has exceeded `copy_retry_limit` or the node's budget.
     CopyTooLong,
+    /// A statement has drawn more sequence values than it remembers, and a later one has drawn too.
+    ManyValues,
     /// A statement failed before it ran, so its error is not recorded.
     Refused,
     /// The statement that met the conflict had already sent a part of its answer.
@@ -195,6 +197,7 @@ impl Lost {
             Lost::CopyTooLong => {
                 "It copies in more data than is kept to run it again unnoticed (copy_retry_limit)."
             }
+            Lost::ManyValues => "A statement has drawn more sequence values than are kept for a retry.",
             Lost::Refused => "A statement was refused in it; it is therefore not run again unnoticed.",
             Lost::Sent => "A part of the statement's answer had been sent.",
             Lost::PassedOver => {
@@ -256,6 +259,18 @@ impl Journal {
 
     pub(crate) fn lost(&self) -> Option<Lost> {
         self.lost
+    }
+
+    /// Like [`Self::lost`], for a replay ahead of a request that `has_drawn` sequence values.
+    ///
+    /// A step draws the values anew that it has not remembered. They would come after those that later steps keep.
+    pub(crate) fn lost_before(&self, has_drawn: bool) -> Option<Lost> {
+        let is_whole = |step: &&Step| step.drawn.len() < Drawn::REMEMBERED_MAX;
+        // The values of a running COPY are those of the request.
+        let ended = self.steps().iter().filter(|step| step.ending != Ending::AwaitsData);
+        let mut rest = ended.skip_while(is_whole);
+        let is_reordered = rest.next().is_some() && (has_drawn || rest.any(|step| !step.drawn.is_empty()));
+        self.lost.or(is_reordered.then_some(Lost::ManyValues))
     }
 
     /// The steps whose answers a retry must repeat.
