@@ -21,6 +21,7 @@ CREATE INDEX ON line (invoice);
 CREATE TABLE note (id int PRIMARY KEY, invoice int REFERENCES invoice ON DELETE SET NULL, hits int);
 CREATE INDEX ON note (invoice);
 CREATE TABLE tag (name text);
+CREATE TABLE label (name text, id uuid PRIMARY KEY DEFAULT gen_random_uuid());
 CREATE TABLE stock (item int UNIQUE, amount int);
 CREATE TABLE counter (id int PRIMARY KEY, value int);
 CREATE TABLE log (name text, what text);
@@ -46,7 +47,7 @@ CREATE FUNCTION enter(key int) RETURNS void LANGUAGE plpgsql AS 'BEGIN PERFORM p
 
 RESET = f"""
 DELETE FROM note; DELETE FROM invoice; DELETE FROM account; DELETE FROM entry; DELETE FROM tag; DELETE FROM stock;
-DELETE FROM counter; DELETE FROM log;
+DELETE FROM label; DELETE FROM counter; DELETE FROM log;
 INSERT INTO account SELECT n, n, {BALANCE} FROM generate_series(1, {ACCOUNTS}) n;
 INSERT INTO invoice VALUES (-1, 1, 'old'), (-2, 2, 'old');
 INSERT INTO note VALUES (1, -1, 0), (2, -2, 0);
@@ -57,7 +58,8 @@ INSERT INTO counter VALUES (1, 0)
 ROWS = """SELECT 'account', a::text FROM account a UNION ALL SELECT 'entry', e::text FROM entry e
 UNION ALL SELECT 'invoice', (least(id, 0), account, name)::text FROM invoice
 UNION ALL SELECT 'line', (least(invoice, 0), name)::text FROM line UNION ALL SELECT 'note', n::text FROM note n
-UNION ALL SELECT 'tag', name FROM tag UNION ALL SELECT 'stock', s::text FROM stock s
+UNION ALL SELECT 'tag', name FROM tag UNION ALL SELECT 'label', name FROM label
+UNION ALL SELECT 'stock', s::text FROM stock s
 UNION ALL SELECT 'counter', c::text FROM counter c UNION ALL SELECT 'log', l::text FROM log l"""
 
 SESSION_STATE = """SELECT current_setting('app.payments'),
@@ -139,10 +141,20 @@ def hit_note(random: Random, name: str) -> Work:
     yield f"INSERT INTO log VALUES ('{name}', 'hit')"
 
 
-def add_tag(random: Random, name: str) -> Work:
+def add_first_row(random: Random, table: str) -> Work:
     if random.random() < 0.5:
-        yield f"LOCK TABLE tag IN {random.choice(['SHARE', 'SHARE ROW EXCLUSIVE', 'EXCLUSIVE'])} MODE"
-    yield "INSERT INTO tag SELECT 'red' WHERE NOT EXISTS (SELECT FROM tag) RETURNING name"
+        yield f"LOCK TABLE {table} IN {random.choice(['SHARE', 'SHARE ROW EXCLUSIVE', 'EXCLUSIVE'])} MODE"
+    yield f"INSERT INTO {table} SELECT 'red' WHERE NOT EXISTS (SELECT FROM {table}) RETURNING name"
+
+
+def add_tag(random: Random, name: str) -> Work:
+    """A new row of a table without a key has no lock of its own."""
+    return add_first_row(random, "tag")
+
+
+def add_label(random: Random, name: str) -> Work:
+    """A new row with a key meets the table's locks at that key too, after its statement has read."""
+    return add_first_row(random, "label")
 
 
 def deliver(random: Random, name: str) -> Work:
@@ -172,6 +184,7 @@ GROUPS: list[list[Callable[[Random, str], Work]]] = [
     [transfer_by_client, lock_row, write_invoice],
     [extend_invoice, cancel_invoice, hit_note],
     [add_tag, change_mind],
+    [add_label, change_mind],
     [deliver, count, write_invoice],
 ]
 
