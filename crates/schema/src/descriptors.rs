@@ -253,6 +253,9 @@ impl DdlServices {
                 continue;
             }
             let table = catalog.table(TableId(id.0)).ok_or_else(outdated_plan)?;
+            // The successor of another block's scaffold would lack its sources, and fail the check of the descriptor.
+            let block = self.scaffolding.block.as_ref().and_then(|scaffolds| scaffolds.job());
+            crate::scaffold::wait_for_others(table.successor.as_ref().map(|_| table.id), catalog, block)?;
             let mut next = table.next();
             own.iter().for_each(|(_, part)| next.remove(*part));
             for index in table.indexes.iter().filter(|i| next.index(i.id).is_none()) {

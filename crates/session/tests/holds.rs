@@ -134,6 +134,13 @@ async fn changes_wait_for_exactly_the_jobs_that_rely_on_their_objects() {
     }
 }
 
+#[tokio::test(start_paused = true)]
+async fn a_cascade_to_a_column_waits_for_a_block_that_rewrites_its_table() {
+    let (world, _) = furnished(World::new().await).await;
+    let block = "begin; alter table t alter a type text; commit";
+    check_holds(&world, block, &["drop type mood cascade"], &[]).await;
+}
+
 // Activations follow the real clock, and until the job's is in force only the block's commit would be refused.
 #[tokio::test]
 async fn a_block_that_meets_a_hold_is_refused() {
