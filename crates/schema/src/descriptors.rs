@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use meridian_catalog::{
-    CatalogChange, CatalogSnapshot, DatabaseDesc, DatabaseId, Notes, Object, PUBLIC_OWNER, Part, SchemaDesc,
-    SchemaId, Securable, TableId, TableRef, TypeKind,
+    CatalogChange, CatalogSnapshot, DatabaseDesc, DatabaseId, Notes, Object, ObjectId, PUBLIC_OWNER, Part,
+    SchemaDesc, SchemaId, Securable, TableId, TableRef, TypeKind,
 };
 use meridian_datum::{Result, SqlError};
 use meridian_exec::outdated_plan;
@@ -236,6 +236,17 @@ impl DdlServices {
         dropped: &Dropped,
         catalog: &CatalogSnapshot,
     ) -> Result<Vec<CatalogChange>> {
+        if let Some(refusal) = &dropped.refusal {
+            // A job may have been undone between the plan and the wait for it.
+            let is_gone = |&(id, part): &(ObjectId, Part)| {
+                catalog.table(TableId(id.0)).is_some_and(|table| match part {
+                    Part::Index(index) => table.index(index).is_none(),
+                    Part::Constraint(oid) => table.constraint_name(oid).is_none(),
+                    _ => false,
+                })
+            };
+            return Err(if dropped.parts.iter().any(is_gone) { outdated_plan() } else { refusal.clone() });
+        }
         let mut changes = self.drop_tables(&dropped.tables).await?;
         changes.extend(dropped.objects.iter().map(|o| CatalogChange::DropObject(o.id())));
         let mut parts = dropped.parts.as_slice();

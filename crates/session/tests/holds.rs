@@ -141,6 +141,18 @@ async fn a_cascade_to_a_column_waits_for_a_block_that_rewrites_its_table() {
     check_holds(&world, block, &["drop type mood cascade"], &[]).await;
 }
 
+#[tokio::test(start_paused = true)]
+async fn a_drop_is_refused_only_once_the_job_of_its_dependent_has_ended() {
+    for statement in ["create index on t (four(a))", "alter table t add check (four(a) > 0)"] {
+        let (world, mut s) = furnished(World::new().await).await;
+        check_holds(&world, statement, &["drop function four"], &[]).await;
+        assert!(run_block(&mut s, "drop function four").await.contains("ERROR 2BP01"), "{statement}");
+    }
+    let (_world, mut s) = furnished(World::new().await).await;
+    run(&mut s, "alter table t add check (four(a) > 0) not valid").await;
+    assert!(run_block(&mut s, "drop function four").await.contains("ERROR 2BP01"));
+}
+
 // Activations follow the real clock, and until the job's is in force only the block's commit would be refused.
 #[tokio::test]
 async fn a_block_that_meets_a_hold_is_refused() {

@@ -446,6 +446,9 @@ pub struct Dropped {
     pub objects: Vec<Object>,
     /// Parts of tables that stay.
     pub parts: Vec<(ObjectId, Part)>,
+    /// The error of a drop without CASCADE that only unfinished indexes and constraints forbid. Their job may still
+    /// fail, so the drop waits for their tables first. It is then planned again, or raises this.
+    pub refusal: Option<meridian_datum::SqlError>,
 }
 
 impl Dropped {

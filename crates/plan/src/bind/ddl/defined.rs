@@ -106,7 +106,11 @@ impl DdlBinder<'_> {
             }
         }
         self.may_drop(&roots)?;
-        Ok(if roots.is_empty() { Ddl::Nothing } else { Ddl::Drop(self.with_users(&roots, cascade)?) })
+        Ok(if roots.is_empty() {
+            Ddl::Nothing
+        } else {
+            Ddl::Drop(self.with_users_or_refusal(&roots, cascade)?)
+        })
     }
 
     /// The function of this name that takes these types, and the type of its result. Types may be polymorphic.

@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 
 use meridian_catalog::{
-    Bond, ColumnId, FIRST_USER_OID, Object, ObjectId, Part, Relation, SchemaId, TableId, TableRef,
-    describe_extension, quote_ident,
+    Bond, ColumnId, FIRST_USER_OID, IndexState, Object, ObjectId, Part, Relation, SchemaId, TableId,
+    TableRef, describe_extension, quote_ident,
 };
 use meridian_datum::{Result, SqlError, SqlState};
 
@@ -126,7 +126,7 @@ impl DdlBinder<'_> {
             }
         }
         self.may_drop(&roots)?;
-        let dropped = self.with_users(&roots, cascade)?;
+        let dropped = self.with_users_or_refusal(&roots, cascade)?;
         Ok(if roots.is_empty() { Ddl::Nothing } else { Ddl::Drop(dropped) })
     }
 
@@ -249,7 +249,14 @@ impl DdlBinder<'_> {
     /// # Errors
     /// 2BP01 if other objects depend on them and `cascade` is false.
     pub(super) fn with_users(&mut self, roots: &[ObjectId], cascade: bool) -> Result<Dropped> {
+        let mut dropped = self.with_users_or_refusal(roots, cascade)?;
+        dropped.refusal.take().map_or(Ok(dropped), Err)
+    }
+
+    /// Like [`Self::with_users`], for a statement that only drops. It may leave the error to [`Dropped::refusal`].
+    pub(super) fn with_users_or_refusal(&mut self, roots: &[ObjectId], cascade: bool) -> Result<Dropped> {
         let snapshot = self.ctx.snapshot;
+        let mut has_finished_user = false;
         // A statement may name an object twice.
         let mut named = BTreeSet::new();
         let mut gone: Vec<ObjectId> = roots.iter().copied().filter(|id| named.insert(*id)).collect();
@@ -272,6 +279,8 @@ impl DdlBinder<'_> {
                     continue;
                 }
                 if user.bond == Bond::Normal {
+                    has_finished_user |=
+                        !snapshot.table(TableId(id.0)).is_some_and(|t| is_unfinished(t, part));
                     let verb = if is_interleaved(snapshot.table(TableId(id.0)), object, part) {
                         "is interleaved in"
                     } else {
@@ -318,6 +327,7 @@ impl DdlBinder<'_> {
             for (child, key) in snapshot.keys_to_rows(table) {
                 let user = (child.id.into(), Part::Constraint(key.oid));
                 if !gone.contains(&user.0) && parts.insert(user) {
+                    has_finished_user = true;
                     let table = self.describe((table.id.into(), Part::Whole));
                     needed.push((user.0, format!("{} depends on {table}", self.describe(user))));
                 }
@@ -337,9 +347,14 @@ impl DdlBinder<'_> {
             };
             let pronoun = if roots.len() == 1 { "it" } else { "them" };
             let message = format!("cannot drop {what} because other objects depend on {pronoun}");
-            return Err(SqlError::new(SqlState::DEPENDENT_OBJECTS_STILL_EXIST, message)
+            let refusal = SqlError::new(SqlState::DEPENDENT_OBJECTS_STILL_EXIST, message)
                 .with_detail(needed.join("\n"))
-                .with_hint(CASCADE_HINT));
+                .with_hint(CASCADE_HINT);
+            if has_finished_user {
+                return Err(refusal);
+            }
+            let (roots, parts) = (roots.to_vec(), parts.into_iter().collect());
+            return Ok(Dropped { roots, parts, refusal: Some(refusal), ..Dropped::default() });
         }
         match needed.len() {
             0 => {}
@@ -363,6 +378,7 @@ impl DdlBinder<'_> {
             tables,
             objects: gone.iter().filter_map(|id| snapshot.object(*id)).cloned().collect(),
             parts: parts.into_iter().collect(),
+            refusal: None,
         })
     }
 
@@ -483,6 +499,18 @@ impl DdlBinder<'_> {
 }
 
 pub(super) const CASCADE_HINT: &str = "Use DROP ... CASCADE to drop the dependent objects too.";
+
+/// `true` for an index or a constraint that a job may still be building or validating.
+fn is_unfinished(table: &TableRef, part: Part) -> bool {
+    match part {
+        Part::Index(id) => table.index(id).is_some_and(|index| index.state != IndexState::Public),
+        Part::Constraint(oid) => {
+            table.checks.iter().any(|check| check.oid == oid && !check.validated)
+                || table.foreign_keys.iter().any(|key| key.oid == oid && !key.validated)
+        }
+        _ => false,
+    }
+}
 
 /// `true` if the dependency is that of a table interleaved in `parent`.
 fn is_interleaved(table: Option<&TableRef>, parent: ObjectId, part: Part) -> bool {

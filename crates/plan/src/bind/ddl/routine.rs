@@ -114,7 +114,7 @@ impl DdlBinder<'_> {
                 let ddl = if roots.is_empty() {
                     Ddl::Nothing
                 } else {
-                    Ddl::Drop(self.with_users(&roots, *cascade)?)
+                    Ddl::Drop(self.with_users_or_refusal(&roots, *cascade)?)
                 };
                 (ddl, tag)
             }
