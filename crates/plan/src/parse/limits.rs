@@ -9,13 +9,15 @@ use meridian_tuning::tunable;
 use sqlparser::keywords::Keyword;
 use sqlparser::tokenizer::{Token, TokenWithSpan};
 
+use super::cursor::is_word;
+
 /// Nested parentheses, subqueries and CASE expressions. Every level costs some kilobytes of stack.
 pub(crate) const NESTING_MAX: usize = 250;
 
 /// sqlparser's own count of recursions, of which a level of nesting takes several.
 pub(crate) const RECURSION_MAX: usize = 10 * NESTING_MAX;
 
-/// Operators in one chain (`1 + 2 + 3`), which are walked with a stack frame for each.
+/// Operators in one chain (`1 + 2 + 3`), which are walked with a stack frame for each. A chain goes on through parentheses.
 const CHAIN_MAX: usize = 4_000;
 
 /// Set operations in the whole statement. Each is an operator of the plan above the one before it.
@@ -24,11 +26,56 @@ const SET_OPERATIONS_MAX: usize = 2_000;
 /// Conditions joined by AND and OR. Chains of them are walked in a loop; only dropping the tree recurses.
 const CONDITIONS_MAX: usize = 20_000;
 
+/// Bounds of the operators on a path from the root of an expression to a leaf.
+#[derive(Clone, Copy, Default)]
+struct Depth {
+    conditions: usize,
+    chain: usize,
+}
+
+impl Depth {
+    fn max(self, other: Depth) -> Depth {
+        Depth { conditions: self.conditions.max(other.conditions), chain: self.chain.max(other.chain) }
+    }
+}
+
 /// One open parenthesis, or CASE.
 #[derive(Default)]
 struct Level {
-    conditions: usize,
-    chain: usize,
+    is_case: bool,
+    /// The operators of the current expression.
+    own: Depth,
+    /// The deepest of its closed groups. All of `own` may lie above it.
+    inner: Depth,
+    /// The deepest of the earlier expressions and conditions.
+    earlier: Depth,
+    /// The BETWEENs whose AND is still to come.
+    betweens: usize,
+}
+
+impl Level {
+    fn depth(&self) -> Depth {
+        let conditions = self.own.conditions + self.inner.conditions;
+        self.earlier.max(Depth { conditions, chain: self.own.chain + self.inner.chain })
+    }
+
+    fn begin_condition(&mut self) {
+        self.earlier = self.depth();
+        (self.own.chain, self.inner.chain) = (0, 0);
+        self.own.conditions += 1;
+    }
+
+    fn begin_expression(&mut self) {
+        *self = Level { is_case: self.is_case, earlier: self.depth(), ..Level::default() };
+    }
+}
+
+/// Ends the innermost level, unless it is the statement's own.
+fn close(levels: &mut Vec<Level>) {
+    if let [.., outer, closed] = levels.as_mut_slice() {
+        outer.inner = outer.inner.max(closed.depth());
+        levels.pop();
+    }
 }
 
 tunable! {
@@ -44,54 +91,63 @@ pub(super) fn check(tokens: &[TokenWithSpan]) -> Result<bool> {
     let mut levels: Vec<Level> = vec![Level::default()];
     let mut prefixes = 0usize;
     let mut set_operations = 0usize;
-    for t in tokens {
+    // The token stands where even a reserved word is a name.
+    let mut is_name = false;
+    for (at, t) in tokens.iter().enumerate() {
         let mut is_prefix = false;
-        let nested = levels.len() > 1;
+        let previous = tokens[..at].last().map(|before| &before.token);
+        let follows = |word: &str| previous.is_some_and(|before| is_word(before, word));
         let level = levels.last_mut().expect("the outermost level stays");
         match &t.token {
             Token::LParen => levels.push(Level::default()),
             // `int[][]`, `a[1][2]`
             Token::LBracket => {
-                level.chain += 1;
+                level.own.chain += 1;
                 levels.push(Level::default());
             }
-            Token::RParen | Token::RBracket if nested => {
-                levels.pop();
-            }
-            Token::Comma => *level = Level::default(),
-            Token::Word(w) if w.quote_style.is_none() => match w.keyword {
-                Keyword::CASE => levels.push(Level::default()),
-                Keyword::END if nested => {
-                    levels.pop();
+            Token::RParen | Token::RBracket => {
+                // A CASE that is still open was a label.
+                while levels.last().is_some_and(|open| open.is_case) {
+                    close(&mut levels);
                 }
+                close(&mut levels);
+            }
+            Token::Comma | Token::SemiColon => level.begin_expression(),
+            Token::Word(w) if w.quote_style.is_none() && !is_name => match w.keyword {
+                Keyword::CASE => levels.push(Level { is_case: true, ..Level::default() }),
+                Keyword::END if level.is_case => close(&mut levels),
                 // Also `a NOT NULL`, behind its operand.
                 Keyword::NOT => {
                     is_prefix = true;
-                    level.chain += 1;
+                    level.own.chain += 1;
                 }
-                Keyword::AND | Keyword::OR => *level = Level { conditions: level.conditions + 1, chain: 0 },
+                Keyword::BETWEEN => {
+                    level.betweens += 1;
+                    level.own.chain += 1;
+                }
+                Keyword::AND if level.betweens > 0 => level.betweens -= 1,
+                Keyword::AND | Keyword::OR => level.begin_condition(),
                 Keyword::UNION | Keyword::EXCEPT | Keyword::INTERSECT => {
                     set_operations += 1;
-                    *level = Level::default();
+                    level.begin_expression();
                 }
-                // Another expression begins.
+                // Only a reserved word is sure to begin another expression: a column may be called `set` or `by`.
+                Keyword::FROM if !follows("DISTINCT") => level.begin_expression(),
+                Keyword::BY if follows("GROUP") || follows("ORDER") => level.begin_expression(),
                 Keyword::SELECT
-                | Keyword::FROM
                 | Keyword::WHERE
                 | Keyword::ON
                 | Keyword::HAVING
-                | Keyword::BY
-                | Keyword::VALUES
-                | Keyword::SET
                 | Keyword::WHEN
                 | Keyword::THEN
-                | Keyword::ELSE => *level = Level::default(),
+                | Keyword::ELSE => level.begin_expression(),
+                // The dialect reads a column definition list as a postfix operator.
+                Keyword::AS if previous == Some(&Token::RParen) => level.own.chain += 1,
                 // Operators that are words.
                 Keyword::COLLATE
                 | Keyword::IS
                 | Keyword::NOTNULL
                 | Keyword::IN
-                | Keyword::BETWEEN
                 | Keyword::LIKE
                 | Keyword::ILIKE
                 | Keyword::RLIKE
@@ -104,37 +160,38 @@ pub(super) fn check(tokens: &[TokenWithSpan]) -> Result<bool> {
                 | Keyword::OPERATOR
                 | Keyword::DIV
                 | Keyword::XOR
-                | Keyword::AT => level.chain += 1,
+                | Keyword::AT => level.own.chain += 1,
+                _ if is_word(&t.token, "ISNULL") => level.own.chain += 1,
                 _ => {}
             },
             Token::Minus | Token::Plus | Token::Tilde => {
                 is_prefix = true;
-                level.chain += 1;
+                level.own.chain += 1;
             }
             Token::Number(..)
             | Token::SingleQuotedString(_)
             | Token::Placeholder(_)
             | Token::Period
-            | Token::Word(_)
-            | Token::RParen
-            | Token::RBracket => {}
-            _ => level.chain += 1,
+            | Token::Word(_) => {}
+            _ => level.own.chain += 1,
         }
+        is_name = matches!(t.token, Token::Period | Token::DoubleColon)
+            || !is_name && (is_word(&t.token, "AS") || is_word(&t.token, "COLLATE"));
         prefixes = if is_prefix { prefixes + 1 } else { 0 };
-        let level = levels.last().expect("the outermost level stays");
+        let depth = levels.last().expect("the outermost level stays").depth();
         let too_deep = levels.len() > NESTING_MAX
             || prefixes > NESTING_MAX
             || set_operations > SET_OPERATIONS_MAX
-            || level.conditions > CONDITIONS_MAX
-            || level.chain > CHAIN_MAX;
+            || depth.conditions > CONDITIONS_MAX
+            || depth.chain > CHAIN_MAX;
         if too_deep {
             return Err(too_complex());
         }
         is_deep |= DEEP_NESTING.is_exceeded_by(levels.len())
             || DEEP_NESTING.is_exceeded_by(prefixes)
             || DEEP_CHAIN.is_exceeded_by(set_operations)
-            || DEEP_CONDITIONS.is_exceeded_by(level.conditions)
-            || DEEP_CHAIN.is_exceeded_by(level.chain);
+            || DEEP_CONDITIONS.is_exceeded_by(depth.conditions)
+            || DEEP_CHAIN.is_exceeded_by(depth.chain);
     }
     Ok(is_deep)
 }

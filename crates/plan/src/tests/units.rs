@@ -17,6 +17,13 @@ fn nesting_is_refused_before_it_recurses() {
         format!("SELECT {}1", "- ".repeat(100_000)),
         vec!["SELECT 1"; 50_000].join(" UNION "),
         format!("SELECT {} 1 {}", "CASE WHEN true THEN ".repeat(10_000), "END ".repeat(10_000)),
+        format!("SELECT ((1{0}){0}){0}", " + 1".repeat(1_500)),
+        format!("SELECT (true{0}){0}", " OR true".repeat(11_000)),
+        format!("SELECT a{}", " OR t.as".repeat(21_000)),
+        format!("SELECT a{}", " ISNULL".repeat(4_100)),
+        format!("SELECT a{}", " + set + t.from".repeat(2_100)),
+        format!("SELECT a{}", " BETWEEN 1 AND 2 IS NULL".repeat(2_100)),
+        format!("SELECT a{}", " OR a IS DISTINCT FROM 1".repeat(21_000)),
     ] {
         let e = parse(&sql).unwrap_err();
         assert_eq!(e.state, SqlState::STATEMENT_TOO_COMPLEX, "{}: {e}", &sql[..40]);
