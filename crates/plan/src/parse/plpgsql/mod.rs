@@ -420,7 +420,7 @@ impl<'a> Parser<'a> {
     /// Statements up to one of these words, which is left.
     fn steps(&mut self, ends: &[&str]) -> Result<Vec<Step>> {
         let mut steps = Vec::new();
-        while !ends.iter().any(|word| self.peek_word(word)) {
+        while !ends.iter().any(|word| self.peek_word(word)) || self.is_assignment() {
             steps.push(self.deeper(|p| p.step())?);
         }
         Ok(steps)

@@ -185,7 +185,9 @@ impl Parser<'_> {
                 Token::RParen => depth = depth.saturating_sub(1),
                 t if depth == 0 && is_word(t, "INTO") => {
                     let before = at.checked_sub(1).map(|b| &tokens[b].token);
-                    let is_target = before.is_some_and(|b| is_word(b, "INSERT") || is_word(b, "MERGE"));
+                    let is_field = at >= 2 && tokens[at - 2].token == Token::Period;
+                    let is_target =
+                        !is_field && before.is_some_and(|b| is_word(b, "INSERT") || is_word(b, "MERGE"));
                     if !is_target {
                         found = Some(at);
                         break;
