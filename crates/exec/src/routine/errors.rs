@@ -132,6 +132,7 @@ impl<'h, 'b> Run<'h, 'b> {
                     "schema_name" => text(&error.schema),
                     "pg_exception_detail" => error.detail.as_deref().unwrap_or_default().to_owned(),
                     "pg_exception_hint" => error.hint.as_deref().unwrap_or_default().to_owned(),
+                    "pg_context" => self.context(line, "GET STACKED DIAGNOSTICS"),
                     _ => text(&error.context),
                 })
             } else {

@@ -359,6 +359,7 @@ impl Parser<'_> {
                     "pg_exception_detail",
                     "pg_exception_hint",
                     "pg_exception_context",
+                    "pg_context",
                 ]
             } else {
                 &["row_count", "pg_context", "pg_routine_oid"]
