@@ -204,10 +204,15 @@ pub(super) fn take_collation(tokens: &mut Vec<TokenWithSpan>, at: usize) {
     if !is_alias || !has_at(tokens, call, &Token::RParen) {
         return;
     }
+    // A call may follow `DISTINCT ON (a)` or `OPERATOR(+)`, and its arguments may begin with two words.
+    let function = enclosing(tokens, call).and_then(|list| list.checked_sub(1));
+    if function.is_some_and(|word| is_at(tokens, word, "ON") || is_at(tokens, word, "OPERATOR")) {
+        return;
+    }
     let begins_item =
         |i: &usize| *i == open || has_at(tokens, *i, &Token::Comma) && enclosing(tokens, *i) == Some(open);
     let column = (open..at).rev().find(begins_item).unwrap_or(open) + 1;
-    // A name and a type stand before the clause. No expression begins with two words and ends with a collation here.
+    // A name and a type stand before the clause.
     let has_type = column + 1 < at && matches!(tokens[column + 1].token, Token::Word(_));
     let (Token::Word(name), Some(end), true) = (&tokens[column].token, name_end(tokens, at + 1), has_type)
     else {
