@@ -19,9 +19,10 @@ pub(super) fn take(tokens: &mut Vec<TokenWithSpan>, source: &str, taken: &mut Ve
     let mut parts = Parts { tokens, source, taken };
     let mut at = 0;
     while at < parts.tokens.len() {
-        if parts.is(at, "SET") && at > 0 {
+        // Neither word is reserved, so it may name a column or a function.
+        if parts.is(at, "SET") && at > 0 && parts.token(at + 1) != Some(&Token::Eq) {
             parts.assignments(at + 1)?;
-        } else if parts.is(at, "INSERT") {
+        } else if parts.is(at, "INSERT") && (parts.is(at + 1, "INTO") || at > 0 && parts.is(at - 1, "THEN")) {
             parts.columns(at + 1)?;
         }
         at += 1;
