@@ -7,7 +7,7 @@ use meridian_datum::{Result, SqlError, SqlState};
 use sqlparser::ast;
 use sqlparser::tokenizer::Token;
 
-use super::commands::{Command, TableName, setting_parameter, table_name};
+use super::commands::{Command, TableName, table_name};
 use super::cursor::{Cursor, is_word};
 use super::ddl::storage;
 use super::{ParsedStatement, error, parse_query, parser, rewrite};
@@ -221,18 +221,7 @@ fn column_names(c: &mut Cursor<'_>) -> Result<Vec<(String, u32)>> {
 
 /// `(name = value, ...)`
 fn parameters(c: &mut Cursor<'_>) -> Result<Vec<(String, String)>> {
-    c.expect(&Token::LParen)?;
-    let mut parameters = Vec::new();
-    loop {
-        let name = c.dotted()?.join(".");
-        let value = if c.token(&Token::Eq) { setting_parameter(c)? } else { "true".to_owned() };
-        parameters.push((name, value));
-        if !c.token(&Token::Comma) {
-            break;
-        }
-    }
-    c.expect(&Token::RParen)?;
-    Ok(parameters)
+    Ok(storage::parameters(c)?.into_iter().map(|parameter| (parameter.name, parameter.value)).collect())
 }
 
 /// The value of the option `check_option`.
