@@ -19,7 +19,6 @@ use crate::partition::Routing;
 use crate::physical::Plan;
 use crate::planned::{AsOf, CommandTag, Explain, OutputColumn, PlannedStatement, StatementPlan};
 use crate::session::SessionStatement;
-use crate::stride::{Stride, stream_ctes};
 use crate::writes::{has_write, is_read};
 use crate::{Expr, PlanContext, WireTypes, failing_constants};
 
@@ -338,16 +337,8 @@ fn query_statement(
         .notices
         .extend(guide.hints.unknown.iter().map(|hint| format!("hint \"{hint}\" is not followed")));
     let mut lowerer = Lowerer::guided(Estimator { snapshot: ctx.snapshot, guide: &guide });
-    let mut stride = Stride::Batches;
-    if binder.effects.calls_volatile || binder.effects.has_effects {
-        stride = Stride::of(ctx.snapshot, &bound.rel, &binder.draft.ctes);
-        // Only the executor knows whether a routine uses the written table.
-        let writes = binder.draft.ctes.iter().chain([&bound.rel]).any(|rel| rel.has_modify());
-        lowerer.isolates_effects = stride != Stride::Batches || (writes && binder.effects.calls_volatile);
-    }
-    if lowerer.isolates_effects {
-        stream_ctes(&mut bound.rel, &mut binder.draft.ctes);
-    }
+    binder.choose_stride(&mut bound.rel);
+    lowerer.isolates_effects = binder.effects.isolates_effects;
     let mut ctes = Vec::new();
     for rel in std::mem::take(&mut binder.draft.ctes) {
         ctes.push(lowerer.cte(rel)?);
@@ -413,7 +404,7 @@ fn query_statement(
         has_effects: false,
         runs_routines: false,
         writes_by_calls: false,
-        stride,
+        stride: Default::default(),
         is_costly: false,
         reads_clock: false,
         cacheable: true,
@@ -433,6 +424,7 @@ fn finish(
 ) -> Result<PlannedStatement> {
     // A query takes its own; these belong to the query of a COPY or of a CREATE TABLE AS.
     let mut lowerer = Lowerer::new(ctx.snapshot);
+    lowerer.isolates_effects = effects.isolates_effects;
     for rel in ctes {
         planned.ctes.push(lowerer.cte(rel)?);
     }
@@ -462,6 +454,7 @@ fn finish(
         matches!(&planned.plan, StatementPlan::Ddl(ddl) if matches!(**ddl, crate::ddl::Ddl::Refresh { .. }));
     planned.writes_by_calls = (planned.is_read_only || is_refresh) && effects.calls_volatile;
     planned.is_read_only &= !effects.calls_volatile;
+    planned.stride = effects.stride;
     planned.is_costly = effects.is_costly;
     planned.reads_clock = effects.reads_clock;
     planned.cacheable &= !ctx.eval.has_told_time();

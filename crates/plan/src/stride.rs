@@ -4,11 +4,13 @@
 //! row must then pass both before the next one begins.
 
 use meridian_catalog::{CatalogSnapshot, RoutineVolatility};
-use meridian_datum::{DataType, Datum};
+use meridian_datum::{DataType, Datum, Result};
 use meridian_introspection::CatalogFunction;
 
+use crate::bind::{Binder, BoundQuery};
 use crate::expr::Expr;
 use crate::logical::{LogicalAction, LogicalMergeClause, LogicalModify, Rel};
+use crate::lower::Lowerer;
 use crate::physical::{Operator, Plan, SetFunction};
 
 /// How many rows the operators around calls with effects pass at a time.
@@ -144,7 +146,7 @@ impl Places<'_> {
 }
 
 impl Stride {
-    pub(crate) fn of(snapshot: &CatalogSnapshot, rel: &Rel, ctes: &[Rel]) -> Stride {
+    fn of(snapshot: &CatalogSnapshot, rel: &Rel, ctes: &[Rel]) -> Stride {
         let mut places = Places {
             snapshot,
             count: 0,
@@ -168,8 +170,34 @@ impl Stride {
     }
 }
 
+impl Binder<'_> {
+    /// Decides how the calls with effects in the statement's own query take turns, and notes that among its effects.
+    pub(crate) fn choose_stride(&mut self, rel: &mut Rel) {
+        let (effects, ctes) = (&mut self.effects, &mut self.draft.ctes);
+        if !effects.calls_volatile && !effects.has_effects {
+            return;
+        }
+        effects.stride = Stride::of(self.ctx.snapshot, rel, ctes);
+        // Only the executor knows whether a routine uses the written table.
+        let writes = rel.has_modify() || ctes.iter().any(Rel::has_modify);
+        effects.isolates_effects = effects.stride != Stride::Batches || (writes && effects.calls_volatile);
+        if effects.isolates_effects {
+            stream_ctes(rel, ctes);
+        }
+    }
+
+    /// The plan of the query whose rows COPY sends, or a new table or a materialized view gets.
+    pub(crate) fn plan_of_rows(&mut self, mut bound: BoundQuery) -> Result<Plan> {
+        self.choose_stride(&mut bound.rel);
+        let cols: Vec<_> = bound.columns.iter().map(|c| c.col).collect();
+        let mut lowerer = Lowerer::new(self.ctx.snapshot);
+        lowerer.isolates_effects = self.effects.isolates_effects;
+        lowerer.query(bound.rel, &cols)
+    }
+}
+
 /// Moves each volatile WITH query into its only reader, if that runs once. Its rows are then made as they are asked for.
-pub(crate) fn stream_ctes(rel: &mut Rel, ctes: &mut [Rel]) {
+fn stream_ctes(rel: &mut Rel, ctes: &mut [Rel]) {
     for index in 0..ctes.len() {
         let cte = &ctes[index];
         if cte.may_copy() || cte.has_modify() || cte.locks() {

@@ -182,9 +182,8 @@ impl Binder<'_> {
     }
 
     fn copy_to(&mut self, bound: BoundQuery) -> Result<CopyDirection> {
-        let cols: Vec<_> = bound.columns.iter().map(|c| c.col).collect();
         let names = bound.columns.iter().map(|c| c.name.clone()).collect();
-        let query = Lowerer::new(self.ctx.snapshot).query(bound.rel, &cols)?;
+        let query = self.plan_of_rows(bound)?;
         Ok(CopyDirection::To { query: Box::new(query), names })
     }
 

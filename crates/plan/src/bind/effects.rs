@@ -44,6 +44,10 @@ pub(crate) struct Effects {
     pub(crate) runs_routines: bool,
     /// The statement calls a volatile user-defined routine, which may write.
     pub(crate) calls_volatile: bool,
+    /// How the calls with effects in the statement's own query take turns.
+    pub(crate) stride: crate::Stride,
+    /// Conditions with effects must stay out of that query's scans.
+    pub(crate) isolates_effects: bool,
     pub(crate) cursors: crate::cursor::CursorPlan,
 }
 

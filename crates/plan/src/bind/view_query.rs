@@ -17,7 +17,6 @@ use super::{At, Binder, BoundQuery};
 use crate::PlanContext;
 use crate::expr::Expr;
 use crate::logical::Rel;
-use crate::lower::Lowerer;
 use crate::parse::{ParsedStatement, parse_stored, too_complex};
 use crate::physical::Plan;
 
@@ -196,7 +195,6 @@ impl Binder<'_> {
     /// The plan of a stored query, whose rows go into columns of these types.
     pub(super) fn rows_of(&mut self, query: &Sql, types: &[&DataType]) -> Result<Plan> {
         let bound = self.stored_query_as(query, types)?;
-        let cols: Vec<_> = bound.columns.iter().map(|c| c.col).collect();
-        Lowerer::new(self.ctx.snapshot).query(bound.rel, &cols)
+        self.plan_of_rows(bound)
     }
 }

@@ -15,7 +15,6 @@ use crate::bind::definition::{Definition, ROW_ID, Taken};
 use crate::bind::scope::Scope;
 use crate::bind::{At, name_of};
 use crate::ddl::{CreateTable, Ddl, NewColumn, NewIndex};
-use crate::lower::Lowerer;
 use crate::parse::TableName;
 use crate::parse::ddl::{
     ColumnOption, Constraint, ConstraintKind, CreateTableSyntax, TableBody, TableElement,
@@ -289,8 +288,7 @@ impl DdlBinder<'_> {
             let collation = self.with_binder(|b| b.output_collation(col, &ty))?;
             d.columns.push(NewColumn { collation, ..NewColumn::plain(name, ty) });
         }
-        let cols: Vec<_> = bound.columns.iter().map(|c| c.col).collect();
-        Lowerer::new(self.ctx.snapshot).query(bound.rel, &cols)
+        self.with_binder(|b| b.plan_of_rows(bound))
     }
 }
 
