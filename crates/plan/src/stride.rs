@@ -111,8 +111,12 @@ impl Places<'_> {
             Rel::Project { exprs, .. } => _ = self.note(exprs.iter().map(|(_, e)| e), false),
             Rel::Values { rows, .. } => _ = self.note(rows.iter().flatten(), false),
             Rel::Limit { limit, .. } => self.has_limit |= limit.is_some(),
-            Rel::Function { function, .. } if is_volatile_routine(function) => {
-                (self.count, self.calls_routine) = (self.count + 1, true);
+            Rel::Function { function, args, .. } if is_volatile_routine(function) => {
+                // The call and its arguments are one place.
+                if !self.note(args, false) {
+                    self.count += 1;
+                }
+                self.calls_routine = true;
                 let snapshot = self.snapshot;
                 self.observes_draws |= function.any(&|f| {
                     matches!(f, SetFunction::Routine(r) if snapshot.reach(r.desc.head.id).shares_session_state)
