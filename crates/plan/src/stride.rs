@@ -5,7 +5,7 @@
 
 use meridian_catalog::{CatalogSnapshot, RoutineVolatility};
 use meridian_datum::{DataType, Datum, Result};
-use meridian_introspection::CatalogFunction;
+use meridian_introspection::{AdvisoryCall, CatalogFunction};
 
 use crate::bind::{Binder, BoundQuery};
 use crate::expr::Expr;
@@ -57,7 +57,8 @@ struct Places<'a> {
     /// Further places that may read a setting. They matter if rows give a setting their own values.
     lookups: usize,
     sets_by_row: bool,
-    calls_routine: bool,
+    /// A call for a row that nobody asks for would be noticed: that of a routine, or an advisory lock.
+    leaves_traces: bool,
     /// A LIMIT may leave rows unasked.
     has_limit: bool,
     /// One of the places is evaluated while rows are written.
@@ -75,6 +76,7 @@ impl Places<'_> {
                 Expr::Session { function, .. } if function.is_volatile() => {
                     self.observes_draws |= function.is_about_sequences();
                     self.sets_by_row |= *function == CatalogFunction::SetConfig && !e.is_row_independent();
+                    self.leaves_traces |= AdvisoryCall::of(*function).is_some();
                     counts = true;
                 }
                 Expr::Routine { routine, .. } if routine.desc.volatility != RoutineVolatility::Immutable => {
@@ -84,7 +86,7 @@ impl Places<'_> {
                     self.sets_by_row |= reach.shares_session_state && takes_row;
                     if routine.desc.volatility == RoutineVolatility::Volatile {
                         let makes_key = may_be_defaults && !takes_row && reach.only_reads();
-                        self.calls_routine |= !makes_key;
+                        self.leaves_traces |= !makes_key;
                         (counts, draws) = (counts || !makes_key, draws || makes_key);
                     } else {
                         // A stable function sees none of the statement's writes, but it sees the session's state.
@@ -116,7 +118,7 @@ impl Places<'_> {
                 if !self.note(args, false) {
                     self.count += 1;
                 }
-                self.calls_routine = true;
+                self.leaves_traces = true;
                 let snapshot = self.snapshot;
                 self.observes_draws |= function.any(&|f| {
                     matches!(f, SetFunction::Routine(r) if snapshot.reach(r.desc.head.id).shares_session_state)
@@ -158,7 +160,7 @@ impl Stride {
             observes_draws: false,
             lookups: 0,
             sets_by_row: false,
-            calls_routine: false,
+            leaves_traces: false,
             has_limit: false,
             is_in_write: false,
         };
@@ -168,7 +170,7 @@ impl Stride {
         match places.count + draws + lookups {
             2.. if places.is_in_write => Stride::WrittenRows,
             2.. => Stride::Rows,
-            _ if places.has_limit && places.calls_routine => Stride::Rows,
+            _ if places.has_limit && places.leaves_traces => Stride::Rows,
             _ => Stride::Batches,
         }
     }
