@@ -290,13 +290,15 @@ impl Ddl {
             Ddl::Grant(granted) => granted.iter().any(|g| g.object.is_temporary()),
             Ddl::ChangeOwner { objects, .. } => objects.iter().any(|id| id.is_temporary()),
             Ddl::CreateObject(object) | Ddl::ReplaceObject(object) => object.is_temporary(),
+            Ddl::AlterDomain(altered) => {
+                altered.after.is_temporary() || altered.columns.iter().any(|of| of.table.id.is_temporary())
+            }
             Ddl::Several(changes) => changes.iter().any(Ddl::is_temporary),
             Ddl::CreateDatabase { .. }
             | Ddl::DropDatabase { .. }
             | Ddl::CreateSchema { .. }
             | Ddl::RenameDatabase { .. }
             | Ddl::RenameSchema { .. }
-            | Ddl::AlterDomain(_)
             | Ddl::Extensions { .. }
             | Ddl::Regions { .. }
             | Ddl::Roles(_)
