@@ -322,8 +322,8 @@ fn query_statement(
     if !ctx.variables.0.is_empty() {
         binder.describe_records(&mut bound)?;
     }
-    failing_constants::check(ctx.eval, &bound.rel)?;
     if !parsed.only_defines {
+        failing_constants::check(ctx.eval, &bound.rel)?;
         failing_constants::check_inserted(ctx.eval, &bound.rel)?;
     }
     let wire_types = WireTypes::of_result(&bound, ctx.snapshot);
