@@ -121,6 +121,15 @@ impl Ddl {
         }
     }
 
+    /// The table that gains or loses a partition by ATTACH or DETACH.
+    fn named_parent(&self) -> Option<TableId> {
+        let Ddl::AlterTable { actions, .. } = self else { return None };
+        actions.iter().find_map(|action| match action {
+            AlterAction::Attach { parent, .. } | AlterAction::Detach { parent } => Some(parent.id),
+            _ => None,
+        })
+    }
+
     fn drops(&self) -> Vec<&Dropped> {
         match self {
             Ddl::Drop(dropped) | Ddl::DropOwned { dropped, .. } => vec![dropped],
@@ -206,6 +215,11 @@ impl Made<'_> {
             let mut row = vec![Datum::Null; 9];
             (row[3], row[4], row[7]) = (self.tag.into(), kind.to_uppercase().into(), Datum::Bool(false));
             return vec![row];
+        }
+        // ATTACH and DETACH change the partition, but they are commands of its parent.
+        let parent = self.ddl.single_changes().into_iter().find_map(Ddl::named_parent);
+        if let Some(parent) = parent.filter(|_| self.tag == "ALTER TABLE") {
+            return self.commands_of(&Ddl::Nothing, parent.into());
         }
         let changes = self.ddl.single_changes().into_iter().filter(|_| !self.tag.starts_with("DROP"));
         let all: Vec<_> =
