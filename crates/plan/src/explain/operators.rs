@@ -16,7 +16,7 @@ use crate::modify::{ConflictAction, InsertSource, Modify, ModifyAction};
 use crate::physical::{Aggregate, JoinKind, Operator, Plan, SetFunction, SetOpKind, SortKey};
 
 impl Explainer<'_> {
-    /// The node of a plan, with the plans of the subqueries that its expressions show.
+    /// The node of a plan, with the plans of the subqueries in its expressions.
     pub(super) fn plan(&self, p: &Plan) -> Node {
         if self.outline.as_ref().is_some_and(|left| !take(&left.operators)) {
             let mut node = Node::new(CUT, "Result");
@@ -30,6 +30,9 @@ impl Explainer<'_> {
             && (self.form.has_native_names() || !matches!(&p.op, Operator::Aggregate(a) if a.group_by.is_empty()))
         {
             node.properties.extend(stats.spent(&p.op).map(|spent| spent.property()));
+        }
+        if !self.form.has_native_names() {
+            unshown(&p.op).into_iter().for_each(|e| self.note_subplans(e));
         }
         let last = self.subplans.borrow().len();
         for number in first..last {
@@ -386,6 +389,37 @@ impl Explainer<'_> {
         }
         node.output = p.types.iter().map(|_| "returning".to_owned()).collect();
         node
+    }
+}
+
+/// The expressions of an operator that its node may not show. Their subqueries take time all the same.
+fn unshown(op: &Operator) -> Vec<&Expr> {
+    match op {
+        Operator::Values { rows } => rows.iter().flatten().collect(),
+        Operator::TableFunction(f) => f.args.iter().collect(),
+        Operator::Limit { limit, offset, .. } => limit.iter().chain(offset).collect(),
+        Operator::Aggregate(a) => {
+            a.aggregates.iter().flat_map(|call| call.filter.iter().chain(&call.order_args)).collect()
+        }
+        Operator::Window(w) => {
+            w.functions.iter().flat_map(|call| call.args.iter().chain(&call.filter)).collect()
+        }
+        Operator::Modify(m) => {
+            let mut exprs: Vec<&Expr> = match &m.action {
+                ModifyAction::Insert { source: InsertSource::Rows(rows), .. } => {
+                    rows.iter().flatten().collect()
+                }
+                ModifyAction::Insert { source: InsertSource::Query { row, .. }, .. } => row.iter().collect(),
+                ModifyAction::Update { assignments, .. } => assignments.iter().map(|(_, e)| e).collect(),
+                ModifyAction::Merge { clauses, .. } => {
+                    clauses.iter().filter_map(|clause| clause.condition.as_ref()).collect()
+                }
+                ModifyAction::Delete { .. } => Vec::new(),
+            };
+            exprs.extend(m.returning.iter().flatten());
+            exprs
+        }
+        _ => Vec::new(),
     }
 }
 

@@ -27,6 +27,14 @@ impl Explainer<'_> {
         })
     }
 
+    /// Gives the subqueries of an expression their nodes, without showing it.
+    pub(super) fn note_subplans(&self, e: &Expr) {
+        if let Expr::Subquery(subquery) = e {
+            self.subplan(subquery);
+        }
+        e.for_each_child(&mut |child| self.note_subplans(child));
+    }
+
     fn constant(&self, d: &Datum, ty: &DataType) -> String {
         match d {
             _ if self.outline.is_some() => "_".to_owned(),
