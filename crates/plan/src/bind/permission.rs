@@ -25,6 +25,8 @@ pub(crate) struct Reached {
     is_read: bool,
     /// A system column such as `tableoid` is read.
     reads_system_column: bool,
+    /// The columns that the query of a view has read of it.
+    read_within_view: Vec<ColumnId>,
     /// The views through which rows are written, from the one that the statement names down.
     views: Vec<ThroughView>,
 }
@@ -75,6 +77,7 @@ impl Binder<'_> {
             ranges,
             is_read: true,
             reads_system_column: false,
+            read_within_view: Vec::new(),
             views,
         });
     }
@@ -95,6 +98,7 @@ impl Binder<'_> {
             ranges: Vec::new(),
             is_read: false,
             reads_system_column: false,
+            read_within_view: Vec::new(),
             views,
         });
         self.effects.accesses.reached.len() - 1
@@ -251,6 +255,16 @@ impl Accesses {
         self.reached.iter().map(|reached| &reached.access)
     }
 
+    /// Ends the query of a view, which has reached all relations from the `first` on. The view's columns `cols` may have
+    /// the ids of theirs, and from here on count as read only if the statement names them.
+    pub(super) fn leave_view(&mut self, first: usize, cols: &[ColId]) {
+        for at in first..self.reached.len() {
+            let read = self.columns_read(&self.reached[at]);
+            self.reached[at].read_within_view = read;
+        }
+        self.read = ColSet::from_cols(self.read.iter().filter(|col| !cols.contains(col)));
+    }
+
     /// What was reached last is the target of a write, which is noted by itself.
     pub(super) fn reached_as_target(&mut self) {
         self.reached.pop();
@@ -319,8 +333,10 @@ impl Accesses {
         if let Some(named) = reached.views.first() {
             return self.named_columns(named.view);
         }
-        let is_read =
-            |at: &usize| reached.ranges.iter().any(|r| r.get(*at).is_some_and(|c| self.read.contains(*c)));
+        let is_read = |at: &usize| {
+            reached.ranges.iter().any(|r| r.get(*at).is_some_and(|c| self.read.contains(*c)))
+                || reached.read_within_view.contains(&reached.columns[*at])
+        };
         let named = (0..reached.columns.len()).filter(is_read).map(|at| reached.columns[at]);
         named.chain(reached.reads_system_column.then_some(UNGRANTED)).collect()
     }

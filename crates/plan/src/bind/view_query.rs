@@ -48,6 +48,7 @@ impl Binder<'_> {
         let id = view.head.id;
         self.effects.note_use(id);
         self.nesting.enter_view(view)?;
+        let first_reached = self.effects.accesses.reached().len();
         let types: Vec<_> = view.columns.iter().map(|c| &c.ty).collect();
         // A position in the view's text means nothing to the client.
         let bound = self.as_view(view, |b| b.stored_query_as(&view.query, &types));
@@ -66,6 +67,7 @@ impl Binder<'_> {
             view.columns.iter().zip(&bound.columns).enumerate().map(column).collect();
         let numbers = (1..=view.columns.len() as u32).map(meridian_catalog::ColumnId).collect();
         let cols: Vec<_> = bound.columns.iter().map(|c| c.col).collect();
+        self.effects.accesses.leave_view(first_reached, &cols);
         self.reach(id, numbers, &cols);
         let rel = behind_barrier(bound.rel, is_set(view, "security_barrier"));
         if let Some(alias) = alias {
