@@ -465,6 +465,11 @@ impl Binder<'_> {
     }
 }
 
+/// `true` for DISTINCT and DISTINCT ON. sqlparser keeps the word ALL in their place.
+pub(super) fn has_distinct(s: &ast::Select) -> bool {
+    matches!(s.distinct, Some(ast::Distinct::Distinct | ast::Distinct::On(_)))
+}
+
 pub(super) fn has_clauses(q: &ast::Query) -> bool {
     q.with.is_some()
         || q.order_by.is_some()

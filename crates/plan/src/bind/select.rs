@@ -17,7 +17,7 @@ use super::expr::{Clause, Cx, position, strip_nested};
 use super::from::{FromItem, conjuncts};
 use super::group::Grouping;
 use super::order::{direction, ordinal};
-use super::query::{Consumer, OutCol};
+use super::query::{Consumer, OutCol, has_distinct};
 use super::scope::{Scope, find_table, missing_table};
 use super::set_functions::SetFunctions;
 use super::types::needs_equality;
@@ -185,7 +185,7 @@ impl Binder<'_> {
             refuse_locks(s, grouped, &parts)?;
             self.lock_rows(&mut rel, locks, &scope)?;
         }
-        if sort.is_empty() && !grouped && s.distinct.is_none() {
+        if sort.is_empty() && !grouped && !has_distinct(s) {
             sort.extend(SortItem::of_range(ranged, &items));
         }
         let mut distinct_on = distinct_on;
@@ -698,7 +698,7 @@ fn item_position(item: &SelectItem) -> u32 {
 }
 
 fn refuse_locks(s: &ast::Select, grouped: bool, parts: &Parts) -> Result<()> {
-    let what = if s.distinct.is_some() {
+    let what = if has_distinct(s) {
         "DISTINCT clause"
     } else if !matches!(&s.group_by, GroupByExpr::Expressions(e, _) if e.is_empty()) {
         "GROUP BY clause"

@@ -18,6 +18,7 @@ use sqlparser::ast;
 use super::expr::{Clause, Cx};
 use super::from::{conjuncts, marked, named};
 use super::permission::ThroughView;
+use super::query::has_distinct;
 use super::scope::{FromScope, Scope, ScopeColumn, ScopeTable};
 use super::table_function::is_set_returning;
 use super::view_query::is_set;
@@ -398,7 +399,7 @@ fn why_not_written(resolver: &Resolver<'_>, query: &ast::Query) -> Option<&'stat
     };
     let groups = !matches!(&select.group_by, ast::GroupByExpr::Expressions(keys, _) if keys.is_empty());
     let clauses = [
-        (select.distinct.is_some(), "Views containing DISTINCT are not automatically updatable."),
+        (has_distinct(select), "Views containing DISTINCT are not automatically updatable."),
         (groups, "Views containing GROUP BY are not automatically updatable."),
         (select.having.is_some(), "Views containing HAVING are not automatically updatable."),
         (query.with.is_some(), "Views containing WITH are not automatically updatable."),
