@@ -91,6 +91,12 @@ impl Binder<'_> {
             .insert(name.to_owned(), CteEntry { columns: columns.clone(), origins: Vec::new(), source });
         let mut step = self.set_expr(right, &scope, Consumer::SetOperation)?;
         check_places(&step.rel, index, name).map_err(|e| e.or_position(at))?;
+        let intersects = |rel: &Rel| {
+            matches!(rel, Rel::SetOp(s) if s.kind == SetOpKind::Intersect) && reads_work(rel, index)
+        };
+        if step.rel.any(&intersects) {
+            self.check_stored_call("a recursive reference within INTERSECT", at)?;
+        }
         if self.aggregates_beside(right, name)
             && step.rel.any(
                 &|rel| matches!(rel, Rel::Aggregate(a) if !a.aggs.is_empty() && reads_work(&a.input, index)),
@@ -182,7 +188,7 @@ fn check_places(rel: &Rel, index: usize, name: &str) -> Result<()> {
         }
         Rel::SetOp(s) => match s.kind {
             SetOpKind::Except if reads(&s.right) => return Err(within(name, "EXCEPT")),
-            SetOpKind::Intersect if reads(&s.left) || reads(&s.right) => {
+            SetOpKind::Intersect if s.all && (reads(&s.left) || reads(&s.right)) => {
                 return Err(within(name, "INTERSECT"));
             }
             _ => {}
