@@ -5,7 +5,7 @@ use std::sync::Arc;
 use meridian_catalog::{Object, ObjectId, Relation, Returns, RoutineDesc, system_row_type};
 use meridian_datum::{
     ArrayValue, Code, DataType, Datum, EvalContext, FunctionDef, ResolvedFunction, Result, SqlError,
-    SqlState, Ty, Volatility,
+    SqlState, Ty, UserKind, Volatility,
 };
 
 use super::{At, Binder, Resolver};
@@ -66,13 +66,20 @@ impl Binder<'_> {
         let counts = if name == "enum_range" { 1..=2 } else { 1..=1 };
         let fits = |t: &DataType| *t == DataType::Unknown || known.is_some_and(|k| k.same_type(t));
         let of = match known {
-            Some(DataType::User(of)) if !of.labels().is_empty() => of.clone(),
+            Some(DataType::User(of)) if matches!(of.kind, UserKind::Enum(_)) => of.clone(),
             _ => return Err(no_function(name, &types).at(at)),
         };
         if !counts.contains(&args.len()) || !types.iter().all(fits) {
             return Err(no_function(name, &types).at(at));
         }
         let ty = DataType::User(of.clone());
+        if of.labels().is_empty() {
+            if name != "enum_range" {
+                let message = format!("enum {ty} contains no values");
+                return Err(SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message).at(at));
+            }
+            self.check_stored_call("enum_range of an enum without labels", at)?;
+        }
         let all: Vec<Datum> = of.values().map(Datum::Enum).collect();
         let constant = |value: Option<&Datum>| Expr::Const(value.cloned().unwrap_or_default(), ty.clone());
         let array = DataType::array(ty.clone());
