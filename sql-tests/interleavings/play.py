@@ -4,6 +4,7 @@ Each step must wait, answer and fail alike, up to the first that the two may rig
 then run on in any order, and only the invariants judge them.
 """
 
+import re
 import time
 from collections.abc import Callable
 from dataclasses import dataclass
@@ -18,6 +19,9 @@ from works import Rows, Work
 GLANCE_SECONDS, PATIENCE_SECONDS = 0.05, 30.0
 NO_PARENT, NOT_AVAILABLE = "23503", "55P03"
 EXPECTED_STATES = {SUCCESS, SERIALIZATION, DEADLOCK, NO_PARENT, NOT_AVAILABLE}
+# Statements that share a row's lock, by a clause or through a foreign key, and those that want it for themselves.
+SHARES = re.compile(r"FOR (KEY )?SHARE|^INSERT INTO (invoice|line|note)\b")
+EXCLUDES = re.compile(r"FOR (NO KEY )?UPDATE|^UPDATE|^DELETE")
 
 
 @dataclass
@@ -28,9 +32,13 @@ class Step:
 
 
 def may_wait_longer(expected: Statement, running: dict[int, tuple[Statement, Statement]]) -> bool:
-    """Meridian asks for a row's lock before it finds the row newer or gone, and for all rows of a batch at once."""
-    others = (other for other, _ in running.values() if other is not expected)
-    return expected.state in (SERIALIZATION, NO_PARENT) or any(other.text.startswith("WITH") for other in others)
+    """Meridian asks for a row's lock before it finds the row newer or gone, and for all rows of a batch at once.
+
+    A shared lock also queues behind a writer that waits (docs/develop/isolation.md).
+    """
+    others = [other.text for other, _ in running.values() if other is not expected]
+    is_queued = SHARES.search(expected.text) is not None and any(map(EXCLUDES.search, others))
+    return expected.state in (SERIALIZATION, NO_PARENT) or is_queued or any(text.startswith("WITH") for text in others)
 
 
 class Side:
