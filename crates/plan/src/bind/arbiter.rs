@@ -10,7 +10,7 @@ use super::extension::is_citext;
 use super::scope::Scope;
 use super::{At, Binder, name_of, pos};
 use crate::expr::Expr;
-use crate::logical::Conjuncts;
+use crate::logical::{ColId, Conjuncts};
 use crate::lower::partial::{self, Row};
 use crate::same::same_expr;
 
@@ -27,7 +27,7 @@ struct Wanted {
 }
 
 impl Binder<'_> {
-    /// The indexes that an inference specification names.
+    /// The indexes that an inference specification names. Its expressions read the row under the ids `cols`.
     ///
     /// # Errors
     /// 42P10 where there is none.
@@ -36,10 +36,10 @@ impl Binder<'_> {
         table: &TableRef,
         alias: Option<String>,
         names: &[ast::Ident],
+        cols: &[ColId],
     ) -> Result<Vec<IndexId>> {
-        let cols = self.draft.new_cols(table.columns.len());
-        let row = Row { table, cols: &cols };
-        let scope = Scope { from: self.written_scope(table, alias, &cols)?.0, ..Scope::default() };
+        let row = Row { table, cols };
+        let scope = Scope { from: self.written_scope(table, alias, cols)?.0, ..Scope::default() };
         // The clause means an index with or without the mark for ASCII's cases.
         let mut readings = vec![self.with_mark(true, |b| b.wanted(row, names, &scope))?];
         if self.draft.collations.depends_on_mark.get() || self.effects.calls_routine {

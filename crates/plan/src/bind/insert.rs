@@ -307,13 +307,15 @@ impl Binder<'_> {
             let message = "there is no unique or exclusion constraint matching the ON CONFLICT specification";
             return Err(SqlError::new(SqlState::INVALID_COLUMN_REFERENCE, message));
         }
+        let cols = self.draft.new_cols(table.columns.len());
         let arbiters = match &c.conflict_target {
             None => None,
-            Some(ConflictTarget::Columns(names)) => Some(self.arbiters(table, alias.clone(), names)?),
+            Some(ConflictTarget::Columns(names)) => {
+                Some(self.arbiters(table, alias.clone(), names, &cols)?)
+            }
             Some(ConflictTarget::OnConstraint(name)) => Some(self.arbiter_by_name(table, name)?),
         };
         // A conflict reveals the values of the arbiter's columns, so they require the SELECT privilege.
-        let cols = self.draft.new_cols(table.columns.len());
         let indexes = arbiters.iter().flatten().filter_map(|id| table.index(*id));
         let ordinals = indexes.flat_map(|index| {
             index
