@@ -8,6 +8,7 @@ use meridian_datum::{
 };
 use sqlparser::ast;
 
+use super::func::CallSyntax;
 use super::{At, Binder};
 use crate::expr::Expr;
 
@@ -39,6 +40,13 @@ pub(super) type Named<'f> = (Option<(String, u32)>, &'f ast::Expr);
 /// Whether a function that is built in has parameters with names.
 pub(super) fn has_parameters(function: &str) -> bool {
     overloads(function).next().is_some()
+}
+
+fn no_parameter(function: &str, name: &str) -> SqlError {
+    let message = format!("function {function}({name} => ...) does not exist");
+    SqlError::new(SqlState::UNDEFINED_FUNCTION, message).with_hint(
+        "No function matches the given name and argument types. You might need to add explicit type casts.",
+    )
 }
 
 /// The arguments in the order of the parameters.
@@ -75,10 +83,7 @@ pub(super) fn in_order<'f>(function: &str, args: Vec<Named<'f>>, at: u32) -> Res
         };
         is_named = true;
         let Some(place) = parameters.iter().position(|(own, _)| *own == name) else {
-            let message = format!("function {function}({name} => ...) does not exist");
-            return Err(SqlError::new(SqlState::UNDEFINED_FUNCTION, message)
-                .with_hint("No function matches the given name and argument types. You might need to add explicit type casts.")
-                .at(at));
+            return Err(no_parameter(function, &name).at(at));
         };
         if out.len() <= place {
             out.resize(place + 1, None);
@@ -109,6 +114,19 @@ pub(super) fn without_variadic(mut args: Vec<&ast::Expr>) -> (Vec<&ast::Expr>, b
 }
 
 impl Binder<'_> {
+    /// Refuses names in a call of a built-in function over rows, which would take its arguments in their written order.
+    pub(super) fn refuse_names(&self, call: &CallSyntax<'_>) -> Result<()> {
+        let Some(name) = call.names.iter().flatten().next() else { return Ok(()) };
+        let is_over_rows = call.over.is_some()
+            || !call.within_group.is_empty()
+            || self.names_aggregate(&call.written)
+            || super::table_function::is_set_returning(&call.name);
+        if is_over_rows && self.resolver.routines_named(&call.written).is_empty() {
+            return Err(no_parameter(&call.name, name).at(call.position));
+        }
+        Ok(())
+    }
+
     /// Like [`Self::variadic_call`] for a built-in function in FROM.
     pub(super) fn variadic_rows(
         &mut self,

@@ -3,11 +3,13 @@
 use std::sync::Arc;
 
 use meridian_catalog::{Callee, Fold};
-use meridian_datum::{CastContext, DataType, Datum, Result, is_aggregate, is_ordered_set, parse_text};
+use meridian_datum::{
+    CastContext, DataType, Datum, Result, SqlError, is_aggregate, is_ordered_set, parse_text,
+};
 
-use super::Binder;
 use super::collation::Derived;
 use super::func::CallSyntax;
+use super::{At, Binder};
 use crate::collated::unlabel;
 use crate::expr::Expr;
 use crate::lower::Lowerer;
@@ -42,6 +44,12 @@ impl Binder<'_> {
             return Ok(None);
         };
         let Some(aggregate) = &routine.desc.aggregate else { return Ok(None) };
+        // The arguments are passed and stored in their written order.
+        let mut places = call.names.iter().zip(routine.desc.inputs());
+        if places.any(|(name, parameter)| name.as_ref().is_some_and(|name| *name != parameter.name)) {
+            let what = "a named argument of an aggregate out of its parameter's place";
+            return Err(SqlError::unsupported(what).at(at));
+        }
         self.effects.runs_routines = true;
         let given = args.iter().map(|(a, _)| (None, a.clone())).collect();
         let args = self.routine_arguments(&routine, given, call.variadic, at)?;

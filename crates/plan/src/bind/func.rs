@@ -146,6 +146,7 @@ impl Binder<'_> {
         let mut call = self.call_of(f)?;
         self.note_shadow(&call.written);
         self.refuse_pending_call(&call.name).at(at)?;
+        self.refuse_names(&call)?;
         if is_row_constructor(f) {
             return self.row(&call.args, cx);
         }
