@@ -197,7 +197,7 @@ impl Binder<'_> {
     ) -> Result<Vec<usize>> {
         let mut set = Vec::with_capacity(exprs.len());
         for e in exprs {
-            if let ast::Expr::Tuple(inner) = e {
+            if let ast::Expr::Tuple(inner) = strip_nested(e) {
                 set.extend(self.group_set(inner, items, own, keys, scope)?);
                 continue;
             }

@@ -8,6 +8,7 @@ use super::findings::unbound;
 use super::node::{By, Key, Node, STEP};
 use super::{Names, Output, Source, TableColumn, Writer};
 use crate::bind::column_name::column_name;
+use crate::bind::expr::strip_nested;
 use crate::bind::name_of;
 use crate::bind::scope::{FromScope, ScopeColumn, ScopeTable};
 use crate::parse::markers::is_empty_list;
@@ -211,7 +212,7 @@ impl<'q> Writer<'_, 'q> {
     fn grouping_elements(&mut self, elements: &'q [ast::Expr], outputs: &[Output<'q>]) -> Result<()> {
         for (i, e) in elements.iter().enumerate() {
             self.text(if i > 0 { ", " } else { "" });
-            let (word, sets) = match e {
+            let (word, sets) = match strip_nested(e) {
                 ast::Expr::GroupingSets(sets) => ("GROUPING SETS (", sets),
                 ast::Expr::Rollup(sets) => ("ROLLUP(", sets),
                 ast::Expr::Cube(sets) => ("CUBE(", sets),
@@ -233,7 +234,7 @@ impl<'q> Writer<'_, 'q> {
             for (i, set) in sets.iter().enumerate() {
                 self.text(if i > 0 { ", " } else { "" });
                 let is_bare = set.len() == 1
-                    && !matches!(&set[0], ast::Expr::Tuple(list) if !list.is_empty())
+                    && !matches!(strip_nested(&set[0]), ast::Expr::Tuple(list) if !list.is_empty())
                     && (!word.starts_with('G')
                         || matches!(set[0], ast::Expr::Rollup(_) | ast::Expr::Cube(_)));
                 self.text(if is_bare { "" } else { "(" });
