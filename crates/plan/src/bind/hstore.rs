@@ -10,7 +10,8 @@ use meridian_datum::{
 use meridian_types::Gate;
 use sqlparser::ast;
 
-use super::expr::{Cx, position};
+use super::constructs::is_present;
+use super::expr::{Cx, conjunction, disjunction, negate, position};
 use super::{At, Binder};
 use crate::expr::Expr;
 
@@ -154,7 +155,7 @@ impl Binder<'_> {
         self.coerce(whole, to, CastContext::Assignment, at)
     }
 
-    /// The row with the fields that there are keys of.
+    /// The row with the fields that there are keys of. It is NULL if both the row and the pairs are.
     pub(super) fn populated(&mut self, row: &Expr, pairs: Expr, at: u32) -> Result<Expr> {
         let ty = row.ty();
         if !ty.is_composite() {
@@ -163,14 +164,27 @@ impl Binder<'_> {
         let hstore = DataType::from_name("hstore").expect("it is built in");
         let pairs = self.coerce(pairs, &hstore, CastContext::Implicit, at)?;
         let (row, pairs) = (self.shared(row.clone()), self.shared(pairs));
+        let is_built = matches!(&row, Expr::Cast { input, .. } if matches!(**input, Expr::Row(_)));
         let mut fields = Vec::with_capacity(ty.fields().len());
         for field in ty.fields() {
-            let test = self.call_named("exist", vec![pairs.clone(), text(&*field.name)], at)?;
+            let mut test = self.call_named("exist", vec![pairs.clone(), text(&*field.name)], at)?;
+            // The NULLs of a missing row have not met their domains.
+            if !is_built && field.ty.is_domain() {
+                let has_pairs = Expr::IsNull { input: Box::new(pairs.clone()), negated: true };
+                test = disjunction(vec![test, conjunction(vec![negate(is_present(row.clone())), has_pairs])]);
+            }
             let found = self.operator("->", pairs.clone(), text(&*field.name), at)?;
             let found = self.input_text(found, &field.ty, at)?;
             let old = self.field(row.clone(), &field.name, at)?;
             let ty = field.ty.of_values();
             fields.push(Expr::Case { branches: vec![(test, found)], otherwise: Box::new(old), ty });
+        }
+        if !is_built {
+            // IS NULL would also hold for a row whose fields are all NULL.
+            let branches = vec![(is_present(row), Expr::bool(true))];
+            let otherwise = Box::new(Expr::null(DataType::Bool));
+            let witness = Expr::Case { branches, otherwise, ty: DataType::Bool };
+            return Ok(super::row::optional(&[pairs, witness], fields, ty));
         }
         let (input, from) = (Box::new(Expr::Row(fields)), DataType::Record);
         // Each field has its type already.
