@@ -116,7 +116,13 @@ impl Binder<'_> {
 
     /// A value as JSON.
     pub(super) fn json_of(&mut self, value: Expr, at: u32) -> Result<Expr> {
-        let value = self.settle(value)?;
+        let mut value = self.settle(value)?;
+        // The type `record` does not tell the fields that have a cast.
+        let described = self.draft.record_fields(&value).map(super::row::anonymous);
+        if let Some(to) = described.filter(|ty| self.needs_cast_to_json(ty)) {
+            let (from, context) = (DataType::Record, CastContext::Implicit);
+            value = Expr::Cast { input: Box::new(value), from, to, context };
+        }
         if self.needs_cast_to_json(&value.ty()) {
             return self.json_by_casts(value, at);
         }
