@@ -384,6 +384,10 @@ impl Binder<'_> {
                 let (right, _) = args.pop().expect("two");
                 let (left, _) = args.pop().expect("two");
                 let (left, right_type) = (self.shared(left), right.ty());
+                // Both operands give the result its collation. Nodes of version 5 take the left one's.
+                let takes_both = self.has_collations() && self.ctx.snapshot.has(meridian_types::Gate::Sql6);
+                let derived =
+                    takes_both.then(|| self.common_collation([&left, &right])).transpose().at(at)?;
                 let equal = self.compare("=", left.clone(), right, at)?;
                 // The result has the left side's type as the comparison sees it: that of a varchar is text.
                 let value = match lookup_operator("=", Some(&left.ty()), &right_type) {
@@ -395,7 +399,11 @@ impl Binder<'_> {
                     )?,
                     Err(_) => self.settle(left)?,
                 };
-                Expr::NullIf { value: Box::new(value), equal: Box::new(equal) }
+                let result = Expr::NullIf { value: Box::new(value), equal: Box::new(equal) };
+                match derived {
+                    Some(derived) => self.labelled(result, derived)?,
+                    None => result,
+                }
             }
             _ => return Ok(None),
         }))
