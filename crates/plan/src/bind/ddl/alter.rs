@@ -48,7 +48,7 @@ impl DdlBinder<'_> {
         a.actions.iter().try_for_each(|op| super::typed_table::refuse_own_columns(&table, op))?;
         let ddl = self.alter_with_tables_below(table, &fold_validations(&a.actions), a.table.only)?;
         let cascade = a.actions.iter().any(|op| matches!(op, TableAction::DropColumn { cascade: true, .. }));
-        self.with_sequence_users(ddl, cascade)
+        self.with_sequence_users(ddl, cascade).and_then(|ddl| self.with_dropped_parts(ddl))
     }
 
     /// Binds the actions for a table, and for its partitions or descendants.

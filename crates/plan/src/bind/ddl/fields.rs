@@ -75,7 +75,8 @@ impl DdlBinder<'_> {
                 return Err(SqlError::new(SqlState::DEPENDENT_OBJECTS_STILL_EXIST, message)
                     .with_hint("Use ALTER ... CASCADE to alter the typed tables too."));
             }
-            all.push(self.alter_with_tables_below(table.clone(), &actions, false)?);
+            let altered = self.alter_with_tables_below(table.clone(), &actions, false)?;
+            all.push(self.with_dropped_parts(altered)?);
         }
         Ok(if all.len() == 1 { all.remove(0) } else { Ddl::Several(all) })
     }
@@ -121,6 +122,8 @@ impl DdlBinder<'_> {
         let (wholes, parts): (Vec<_>, Vec<_>) = users.into_iter().partition(|(_, part)| *part == Part::Whole);
         let mut dropped = self.with_users(&wholes.iter().map(|(id, _)| *id).collect::<Vec<_>>(), true)?;
         dropped.parts.extend(parts);
+        // The executor takes the parts of one object together.
+        dropped.parts.sort_unstable();
         Ok(Some(Ddl::Drop(dropped)))
     }
 

@@ -11,7 +11,7 @@ use sqlparser::ast;
 use super::DdlBinder;
 use super::drop::CASCADE_HINT;
 use crate::bind::name_of;
-use crate::ddl::AlterAction;
+use crate::ddl::{AlterAction, Ddl, Dropped};
 
 impl DdlBinder<'_> {
     fn users_of(&self, table: &TableRef, column: &ColumnDesc) -> Vec<Reference> {
@@ -115,6 +115,50 @@ impl DdlBinder<'_> {
         Ok(())
     }
 
+    /// The statement, after a change that drops the defaults, checks, indexes, triggers and columns that need the objects
+    /// which it takes along. [`AlterAction::DropUsers`] removes no parts but policies and members of publications.
+    pub(super) fn with_dropped_parts(&self, ddl: Ddl) -> Result<Ddl> {
+        let was_several = matches!(ddl, Ddl::Several(_));
+        let mut changes = match ddl {
+            Ddl::Several(all) => all,
+            one => vec![one],
+        };
+        let (mut parts, mut gone) = (BTreeSet::<(ObjectId, Part)>::new(), BTreeSet::<ObjectId>::new());
+        for change in &mut changes {
+            let Ddl::AlterTable { actions, .. } = change else { continue };
+            for action in actions {
+                let AlterAction::DropUsers(users) = action else { continue };
+                gone.extend(users.tables.iter().map(|table| ObjectId::from(table.id)));
+                gone.extend(users.objects.iter().map(|object| object.id()));
+                parts.extend(
+                    users.parts.extract_if(.., |user| !matches!(user.1, Part::Policy(_) | Part::Member(_))),
+                );
+            }
+        }
+        parts.retain(|(id, _)| !gone.contains(id));
+        for change in &changes {
+            let Ddl::AlterTable { table, actions } = change else { continue };
+            let own = ObjectId::from(table.id);
+            parts.retain(|(id, part)| {
+                *id != own || !actions.iter().any(|action| drops_part(table, action, *part))
+            });
+            // The actions have their table's columns by position.
+            if let Some(column) =
+                parts.iter().find(|(id, part)| *id == own && matches!(part, Part::Column(_)))
+            {
+                let what = format!("a CASCADE from a table's column or key to {}", self.describe(*column));
+                return Err(SqlError::unsupported(what).with_hint("Drop that column first."));
+            }
+        }
+        if parts.is_empty() {
+            return Ok(if was_several { Ddl::Several(changes) } else { changes.remove(0) });
+        }
+        let dropped = Dropped { parts: parts.into_iter().collect(), ..Dropped::default() };
+        self.keep_ttl_columns(&dropped)?;
+        changes.insert(0, Ddl::Drop(dropped));
+        Ok(Ddl::Several(changes))
+    }
+
     /// The policies whose GROUP BY relies on the table's primary key. Their texts do not say so, since earlier releases
     /// would drop the table of such a policy with the key.
     fn grouping_policies(&self, table: &TableRef) -> BTreeSet<(ObjectId, Part)> {
@@ -216,6 +260,21 @@ impl DdlBinder<'_> {
             format!("rule _RETURN on {} depends on column \"{}\"", self.describe(view.from), column.name);
         let message = "cannot alter type of a column used by a view or rule";
         Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message).with_detail(detail))
+    }
+}
+
+/// `true` if an action of a table removes this part of it.
+fn drops_part(table: &TableRef, action: &AlterAction, part: Part) -> bool {
+    match (part, action) {
+        (Part::Column(id), AlterAction::DropColumn { column, .. }) => {
+            table.columns.get(*column).is_some_and(|own| own.id == id)
+        }
+        (Part::Index(id), _) => action.drops_index(id),
+        (Part::Constraint(id), AlterAction::DropForeignKey { oid, .. }) => id == *oid,
+        (Part::Constraint(id), _) => {
+            table.checks.iter().any(|check| check.oid == id && action.drops_check(&check.name))
+        }
+        _ => false,
     }
 }
 
