@@ -394,7 +394,16 @@ impl DdlBinder<'_> {
         let are_kept = column.ty.same_type(ty)
             || column.ty.is_integer() && ty.is_integer()
             || column.ty.is_string() && ty.is_string();
-        if is_used && (is_converted || !are_kept || may_round(&column.ty, ty)) {
+        // A value with trailing spaces finds its parent only as long as that is padded.
+        let is_padded = |ty: &DataType| matches!(ty.base(), DataType::Char(_));
+        let relies_on_padding = keys.iter().filter(|(_, k)| stays(k)).any(|(child, k)| {
+            let mut pairs = k.columns.iter().zip(&k.referenced);
+            pairs.any(|(own, theirs)| {
+                *theirs == column.id && !is_padded(&child.columns[child.ordinal(*own)].ty)
+            })
+        });
+        let loses_children = relies_on_padding && is_padded(&column.ty) && !is_padded(ty);
+        if is_used && (is_converted || !are_kept || loses_children || may_round(&column.ty, ty)) {
             return Err(SqlError::unsupported("another type for a column of a foreign key")
                 .with_hint("Drop the foreign key first, and add it again afterwards."));
         }
