@@ -277,7 +277,10 @@ impl DdlBinder<'_> {
             let (ty, changes_values) = match action {
                 AlterAction::AddColumn { column, default } => (Some(&column.ty), default.is_some()),
                 AlterAction::SetType { ty, .. } => (Some(ty), true),
-                AlterAction::DropColumn { .. } => (None, true),
+                AlterAction::DropColumn { .. } => {
+                    self.refuse_row_constants(id)?;
+                    (None, true)
+                }
                 _ => continue,
             };
             ty.map_or(Ok(()), |ty| self.refuse_own_member(id, &table.name, ty))?;

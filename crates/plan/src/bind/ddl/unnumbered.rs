@@ -27,6 +27,11 @@ fn selects_field(text: &str, name: &str) -> bool {
     text.match_indices(&field).any(|(at, _)| !text[at + field.len()..].starts_with(is_letter))
 }
 
+/// `true` if a stored expression may have a constant of a composite type, or a ROW.
+fn has_row(text: &str) -> bool {
+    ["ROW(", "'(", "'{\"(", "'{("].iter().any(|start| text.contains(*start))
+}
+
 impl DdlBinder<'_> {
     fn routines_using(&self, id: ObjectId) -> impl Iterator<Item = &RoutineDesc> {
         let snapshot = self.ctx.snapshot;
@@ -112,7 +117,6 @@ impl DdlBinder<'_> {
     /// A domain's check may also have the field by name.
     pub(super) fn refuse_field_drop(&self, types: &[ObjectId], name: &str) -> Result<()> {
         let snapshot = self.ctx.snapshot;
-        let has_row = |text: &str| ["ROW(", "'(", "'{\"(", "'{("].iter().any(|start| text.contains(*start));
         let needs_field = |(id, part): &(ObjectId, Part)| match (snapshot.object(*id), part) {
             (Some(Object::Routine(routine)), _) => {
                 routine.parameters.iter().filter_map(|p| p.default.as_deref()).any(has_row)
@@ -132,6 +136,30 @@ impl DdlBinder<'_> {
         let Some(user) = users.find(needs_field) else { return Ok(()) };
         let what =
             format!("dropping a field while {} has it, or a constant of its type,", self.describe(user));
+        Err(SqlError::unsupported(what).with_hint("Drop that definition, and create it again afterwards."))
+    }
+
+    /// Like [`Self::refuse_field_drop`], for a column of a table. Most of its users never name its row type.
+    pub(super) fn refuse_row_constants(&self, table: ObjectId) -> Result<()> {
+        let snapshot = self.ctx.snapshot;
+        let Some(row) = snapshot.user_type(table.0).map(|row| row.stored_name()) else { return Ok(()) };
+        let has_own_row = |text: &str| text.contains(row.as_str()) && has_row(text);
+        let needs_columns = |(id, part): &(ObjectId, Part)| match (snapshot.object(*id), part) {
+            (Some(Object::Routine(routine)), _) => routine.parameters.iter().any(|p| {
+                let is_row = p.ty.user_type().is_some_and(|ty| ty.oid == table.0);
+                p.default.as_deref().is_some_and(|text| is_row && has_row(text) || has_own_row(text))
+            }),
+            (_, Part::Default(_) | Part::Constraint(_) | Part::Index(_) | Part::Trigger(_)) => {
+                self.expressions_of(*id).into_iter().any(has_own_row)
+            }
+            _ => false,
+        };
+        let mut users = snapshot.users(table).iter().map(|user| user.from);
+        let Some(user) = users.find(needs_columns) else { return Ok(()) };
+        let what = format!(
+            "dropping a column while {} has a constant or a ROW of its table's type",
+            self.describe(user)
+        );
         Err(SqlError::unsupported(what).with_hint("Drop that definition, and create it again afterwards."))
     }
 
