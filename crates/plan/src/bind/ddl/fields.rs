@@ -229,11 +229,13 @@ impl DdlBinder<'_> {
             TableAction::RenameColumn { from, to } => {
                 let (at, name) = (find(&name_of(from))?, unused(name_of(to))?);
                 self.refuse_field_rename(id, &fields[at].name)?;
+                self.keep_spelling(id)?;
                 fields[at].name = name;
             }
             TableAction::AddColumn { column, .. } => {
                 let field = self.new_field(&[], &unused(name_of(&column.name))?, &column.data_type)?;
                 super::column::room_for_column(fields.len())?;
+                self.keep_spelling(id)?;
                 self.refuse_own_member(id, own, &field.ty)?;
                 let named = if let [ColumnOption::Collation(name)] = column.options.as_slice() {
                     Some(name)

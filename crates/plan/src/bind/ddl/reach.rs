@@ -7,16 +7,18 @@ use meridian_catalog::{
     CatalogSnapshot, ColumnDesc, Object, ObjectId, Part, ROUTINE_MARK, RoutineDesc, SchemaDesc, SchemaId,
     TableDesc,
 };
-use meridian_datum::{Result, SqlError, SqlState, is_function};
+use meridian_datum::{DataType, Result, SqlError, SqlState, Volatility, is_function};
 
 use super::DdlBinder;
 use super::unnumbered::mentions;
 use crate::bind::definition::definition_of;
+use crate::bind::expr::Clause;
 use crate::bind::inline::own_path;
-use crate::bind::stored::reached_by;
+use crate::bind::stored::{bind_text, reached_by};
 use crate::ddl::{Ddl, Dropped};
+use crate::expr::Expr;
 
-/// An index expression, a predicate or a generation expression that calls a user's function.
+/// An index expression, a predicate or a generation expression that may call a user's function.
 struct Caller<'s> {
     table: &'s TableDesc,
     part: Part,
@@ -100,7 +102,51 @@ fn may_be_reached(object: &Object) -> bool {
     }
 }
 
+/// `true` for a type, and for the arrays, domains and rows that have it within them.
+fn holds(ty: &DataType, id: ObjectId) -> bool {
+    ty.user_type().is_some_and(|own| own.oid == id.0 || own.base().is_some_and(|base| holds(base, id)))
+        || ty.element().as_ref().unwrap_or(ty).fields().iter().any(|field| holds(&field.ty, id))
+}
+
+/// `true` if an operation may print a row's value of a type, or read one from a text.
+fn spells(e: &Expr, id: ObjectId) -> bool {
+    let inputs: Vec<DataType> = match e {
+        Expr::Cast { from, .. } => vec![from.clone()],
+        Expr::Routine { args, .. } => args.iter().map(Expr::ty).collect(),
+        Expr::Call { function, args } if function.def.volatility != Volatility::Immutable => {
+            args.iter().map(Expr::ty).collect()
+        }
+        _ => return false,
+    };
+    let is_text = |ty: &DataType| {
+        let ty = ty.element().as_ref().unwrap_or(ty).base();
+        ty.is_string() || matches!(ty, DataType::Json | DataType::Jsonb)
+    };
+    let result = e.ty();
+    let converts =
+        |input: &DataType| holds(input, id) && is_text(&result) || is_text(input) && holds(&result, id);
+    inputs.iter().any(converts) && !e.cols().is_empty()
+}
+
 impl DdlBinder<'_> {
+    /// Refuses a change of a type's labels or fields while an index may have the texts of its values.
+    pub(super) fn keep_spelling(&self, ty: ObjectId) -> Result<()> {
+        let snapshot = self.ctx.snapshot;
+        for table in snapshot.tables_holding(ty) {
+            for (part, text) in table.computed_texts() {
+                let caller = Caller { table, part, text };
+                let bound =
+                    bind_text(snapshot, &definition_of(snapshot, table), text, Clause::IndexExpression);
+                if caller.is_computed_again() && bound.is_ok_and(|bound| bound.any(&mut |e| spells(e, ty))) {
+                    let change = format!("change {}", self.describe((ty, Part::Whole)));
+                    let refusal = self.would_change(&change, &caller);
+                    return Err(refusal.with_detail("It may convert values of the type to or from text."));
+                }
+            }
+        }
+        Ok(())
+    }
+
     /// The indexes and generated columns that call a function, also through the body of another.
     pub(super) fn callers_of(&self, function: &RoutineDesc) -> impl Iterator<Item = (ObjectId, Part)> {
         let (snapshot, id) = (self.ctx.snapshot, function.head.id);

@@ -137,6 +137,7 @@ impl DdlBinder<'_> {
                     return Err(SqlError::new(SqlState::DUPLICATE_OBJECT, message));
                 }
                 self.keep_ttl_label(desc.head.id, from)?;
+                self.keep_spelling(desc.head.id)?;
                 desc.rename_label(from, to.clone());
             }
             TypeChange::Fields(changes) => return self.alter_fields(desc, changes),
