@@ -120,13 +120,13 @@ impl DdlBinder<'_> {
                 if !owner.may(snapshot, publication.database().into(), Part::Whole).has(Privileges::CREATE) {
                     return Err(permission_denied("database", self.ctx.database));
                 }
-                if publication.all_tables && !owner.is_superuser() {
+                if (publication.all_tables || !publication.schemas.is_empty()) && !owner.is_superuser() {
                     let message = format!(
                         "permission denied to change owner of publication \"{}\"",
                         publication.head.name
                     );
                     return Err(SqlError::new(SqlState::INSUFFICIENT_PRIVILEGE, message)
-                        .with_hint("The owner of a FOR ALL TABLES publication must be a superuser."));
+                        .with_hint("The owner of a FOR ALL TABLES or FOR TABLES IN SCHEMA publication must be a superuser."));
                 }
                 return Ok(());
             }
