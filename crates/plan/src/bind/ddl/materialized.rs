@@ -4,7 +4,7 @@ use meridian_catalog::{Materialized, OnCommit, Relation, TableRef};
 use meridian_datum::{Result, SqlError, SqlState};
 
 use super::DdlBinder;
-use super::column::room_for_column;
+use super::column::{refuse_system_name, room_for_column};
 use super::parameters::check_parameter;
 use super::table::hidden_key;
 use crate::bind::definition::{Definition, Taken};
@@ -38,6 +38,7 @@ impl DdlBinder<'_> {
         };
         d.taken.push(name.clone());
         for (i, (c, collation)) in columns.into_iter().zip(collations).enumerate() {
+            refuse_system_name(&c.name)?;
             room_for_column(i)?;
             self.check_storable(&c.name, &c.ty)?;
             d.columns.push(NewColumn { collation, ..NewColumn::plain(c.name, c.ty) });
