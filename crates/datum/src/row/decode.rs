@@ -38,8 +38,8 @@ struct Wanted {
 /// Most values a list may claim (PostgreSQL's limit on an array's elements).
 const MAX_VALUES: usize = (1 << 27) - 1;
 
-/// Most blanks a string may end in (PostgreSQL's limit on the length of `char(n)`).
-const MAX_BLANKS: usize = 10 * 1024 * 1024;
+/// Most blanks a string may end in (PostgreSQL's limit on a value). A `bpchar` has no length that would bound them.
+const MAX_BLANKS: usize = 1 << 30;
 
 /// A cursor over encoded fields.
 pub(crate) struct Cursor<'a> {
