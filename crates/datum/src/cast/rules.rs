@@ -17,10 +17,11 @@ pub fn can_cast(from: &DataType, to: &DataType, context: CastContext) -> bool {
     if *to == D::Record && from.is_composite() {
         return true;
     }
-    if let Some(required) = listed(&from.of_values(), &to.of_values()) {
+    let (source, target) = (from.of_values(), to.of_values());
+    if let Some(required) = listed(&source, &target) {
         return context >= required;
     }
-    if let (Some(a), D::Array(b)) = (from.element(), to) {
+    if let (Some(a), D::Array(b)) = (source.element(), &target) {
         return can_cast(&a, b, context);
     }
     // Everything has a text form: written to strings on assignment, read from them on demand.

@@ -219,6 +219,14 @@ impl DataType {
         scalar_info(t).expect("only arrays have no row of their own")
     }
 
+    /// `true` for an array and for a domain over one, whose [`DataType::info`] is that of their elements.
+    fn has_arrays_as_values(&self) -> bool {
+        match self {
+            DataType::User(t) => t.base().is_some_and(DataType::has_arrays_as_values),
+            _ => matches!(self, DataType::Array(_)),
+        }
+    }
+
     /// `pg_type.oid`.
     pub fn oid(&self) -> u32 {
         match self {
@@ -230,7 +238,7 @@ impl DataType {
 
     /// `pg_type.typlen`.
     pub fn len(&self) -> i16 {
-        if matches!(self, DataType::Array(_)) { -1 } else { self.info().len }
+        if self.has_arrays_as_values() { -1 } else { self.info().len }
     }
 
     /// `pg_type.typname`: `int4`, `_int4`.
@@ -245,12 +253,12 @@ impl DataType {
 
     /// The category that overload resolution prefers within.
     pub fn category(&self) -> TypeCategory {
-        if matches!(self, DataType::Array(_)) { TypeCategory::Array } else { self.info().category }
+        if self.has_arrays_as_values() { TypeCategory::Array } else { self.info().category }
     }
 
     /// Whether the type is the preferred one of its category.
     pub fn is_preferred(&self) -> bool {
-        !matches!(self, DataType::Array(_)) && self.info().preferred
+        !self.has_arrays_as_values() && self.info().preferred
     }
 
     /// `pg_attribute.atttypmod`: -1 without a modifier.

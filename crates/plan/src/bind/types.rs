@@ -1,8 +1,8 @@
 //! Coercion: casts that are written, casts that are implied, untyped literals and parameters.
 
 use meridian_datum::{
-    CastContext, DataType, Datum, Result, SqlError, SqlState, TimeType, can_cast, cast, parse_text,
-    resolve_common_type,
+    CastContext, DataType, Datum, Result, SqlError, SqlState, TimeType, TypeCategory, can_cast, cast,
+    parse_text, resolve_common_type,
 };
 use sqlparser::ast::{self, ArrayElemTypeDef, CharacterLength, ExactNumberInfo, TimezoneInfo};
 
@@ -303,6 +303,12 @@ impl Binder<'_> {
             )
             .with_hint("You will need to rewrite or cast the expression.")
             .at(position));
+        }
+        // Nodes of version 5 cast the elements only for a domain over an array of strings.
+        let is_array_domain = !to.is_array() && to.category() == TypeCategory::Array;
+        let has_other_elements = from.is_array() && !from.same_type(to) && !is_record(&from);
+        if is_array_domain && has_other_elements && to.info().category != TypeCategory::String {
+            self.check_stored_call("an array of another type as a domain's value", position)?;
         }
         self.coerce(expr, to, CastContext::Assignment, position)
     }
