@@ -28,6 +28,13 @@ fn array_beneath(ty: &DataType) -> Option<DataType> {
     }
 }
 
+/// The type of an `ARRAY[]` that is cast to a domain over an array. `None` for other constructors and targets.
+pub(super) fn type_of_empty(array: &ast::Array, to: &DataType) -> Option<DataType> {
+    let base = to.base().without_modifier();
+    let is_flat = matches!(&base, DataType::Array(element) if !element.is_array());
+    (array.elem.is_empty() && is_flat).then_some(base)
+}
+
 impl Binder<'_> {
     /// A value of a domain, or of an array over one.
     pub(super) fn make_domain(

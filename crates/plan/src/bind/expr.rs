@@ -489,7 +489,13 @@ impl Binder<'_> {
             let input = Box::new(self.typed_array(a, &element, cx)?);
             return Ok(Expr::Cast { from: input.ty(), input, to, context: CastContext::Explicit });
         }
-        let mut inner = self.expr(e, cx)?;
+        let mut inner = if let ast::Expr::Array(a) = strip_nested(e)
+            && let Some(ty) = super::domain::type_of_empty(a, &to)
+        {
+            Expr::Array { elements: Vec::new(), ty }
+        } else {
+            self.expr(e, cx)?
+        };
         // Only stored text names a type by its mark.
         if to.user_type().is_some() && data_type.to_string().contains('\0') {
             inner = self.with_added_fields(inner, &to);

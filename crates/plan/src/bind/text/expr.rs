@@ -353,6 +353,12 @@ impl<'q> Writer<'_, 'q> {
             }
             return Ok(Node::Cast { input: Box::new(array), to, implicit: false, by: By::Text });
         }
+        if let ast::Expr::Array(a) = strip_nested(e)
+            && let Some(from) = crate::bind::domain::type_of_empty(a, &to)
+        {
+            let array = self.array(a, &from)?;
+            return self.cast(array, &from, &to, false);
+        }
         let from = self.ty(e);
         let node = self.expr(e)?;
         // The result has lost its domain or its precision, as a view's column shows.
