@@ -120,7 +120,10 @@ impl Binder<'_> {
         // Where one of them is an array, all are, and the whole has a dimension more.
         let ty = DataType::array(element.clone());
         let is_level = |own: DataType| own.is_array() && !own.same_type(&element.of_values());
-        let of = if items.iter().any(|(item, _)| is_level(item.ty())) { &ty } else { element };
+        let has_levels = items.iter().any(|(item, _)| is_level(item.ty()))
+            && !(self.may_nest_arrays(cx.clause)
+                && matches!(self.common_declared(&a.elem), Some(DataType::User(_))));
+        let of = if has_levels { &ty } else { element };
         let elements = items.into_iter().map(|(item, at)| self.coerce(item, of, CastContext::Explicit, at));
         Ok(Expr::Array { elements: elements.collect::<Result<_>>()?, ty: ty.clone() })
     }
