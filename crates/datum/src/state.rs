@@ -209,8 +209,13 @@ states! {
     SQL_ROUTINE_EXCEPTION = b"2F000", "sql_routine_exception";
     MODIFYING_SQL_DATA_NOT_PERMITTED = b"2F002", "modifying_sql_data_not_permitted";
     INVALID_CURSOR_NAME = b"34000", "invalid_cursor_name";
+    EXTERNAL_ROUTINE_EXCEPTION = b"38000", "external_routine_exception";
     CONTAINING_SQL_NOT_PERMITTED = b"38001", "containing_sql_not_permitted";
-    EXTERNAL_ROUTINE_EXCEPTION = b"39000", "external_routine_exception";
+    EXTERNAL_MODIFYING_SQL_DATA_NOT_PERMITTED = b"38002", "modifying_sql_data_not_permitted";
+    EXTERNAL_PROHIBITED_SQL_STATEMENT_ATTEMPTED = b"38003", "prohibited_sql_statement_attempted";
+    EXTERNAL_READING_SQL_DATA_NOT_PERMITTED = b"38004", "reading_sql_data_not_permitted";
+    EXTERNAL_ROUTINE_INVOCATION_EXCEPTION = b"39000", "external_routine_invocation_exception";
+    EXTERNAL_NULL_VALUE_NOT_ALLOWED = b"39004", "null_value_not_allowed";
     INVALID_SQLSTATE_RETURNED = b"39001", "invalid_sqlstate_returned";
     TRIGGER_PROTOCOL_VIOLATED = b"39P01", "trigger_protocol_violated";
     SRF_PROTOCOL_VIOLATED = b"39P02", "srf_protocol_violated";

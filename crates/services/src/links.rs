@@ -97,8 +97,11 @@ impl Links {
             Err(PublisherError::Server { state, message }) => {
                 // The other server's conflict is no conflict of this transaction.
                 let is_own = state.len() == 5 && state.is_ascii() && !state.starts_with("40");
-                let state =
-                    if is_own { SqlState::of_user(&state) } else { SqlState::EXTERNAL_ROUTINE_EXCEPTION };
+                let state = if is_own {
+                    SqlState::of_user(&state)
+                } else {
+                    SqlState::EXTERNAL_ROUTINE_INVOCATION_EXCEPTION
+                };
                 answer.error = Some(SqlError::new(state, message));
             }
             Err(error) => {

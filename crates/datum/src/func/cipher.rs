@@ -232,7 +232,7 @@ fn vector(a: Option<&Datum>) -> [u8; BLOCK] {
 }
 
 pub(super) fn failed(message: &'static str) -> SqlError {
-    SqlError::new(SqlState::EXTERNAL_ROUTINE_EXCEPTION, message)
+    SqlError::new(SqlState::EXTERNAL_ROUTINE_INVOCATION_EXCEPTION, message)
 }
 
 fn encrypted(data: &[u8], key: &[u8], start: [u8; BLOCK], mode: &Mode) -> Result<Datum> {

@@ -44,7 +44,7 @@ fn hmac(message: &[u8], key: &[u8], name: &str) -> Result<Datum> {
 fn random_bytes(ctx: &EvalContext, args: &[Datum]) -> Result<Datum> {
     let count = int(&args[0]);
     if !(1..=RANDOM_MAX).contains(&count) {
-        return Err(SqlError::new(SqlState::EXTERNAL_ROUTINE_EXCEPTION, "Length not in range"));
+        return Err(SqlError::new(SqlState::EXTERNAL_ROUTINE_INVOCATION_EXCEPTION, "Length not in range"));
     }
     let mut out = Vec::with_capacity(count as usize + 16);
     while (out.len() as i64) < count {
