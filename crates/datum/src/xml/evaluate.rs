@@ -150,8 +150,9 @@ impl<'t, 'n> Context<'t, 'n> {
                 &self.rules.text(to),
             ))),
             (None, "number", []) => Ok(Value::Number(self.rules.number(&Value::NodeSet(vec![self.node])))),
-            (None, "sum", [nodes @ Value::NodeSet(found)]) if !found.is_empty() => {
-                Ok(Value::Number(numbers(nodes, self.rules).into_iter().sum()))
+            (None, "sum", [nodes @ Value::NodeSet(_)]) if self.rules == Numbers::Postgres => {
+                // Rust's sum of no numbers is -0.
+                Ok(Value::Number(0.0 + numbers(nodes, self.rules).into_iter().sum::<f64>()))
             }
             (_, name, _) => {
                 let converted = args.into_iter().enumerate().map(|(at, arg)| self.argument(name, at, arg));
