@@ -88,21 +88,27 @@ impl Writer<'_> {
         }
     }
 
-    /// The children that are written. Blanks stay where they are all the content, or where that begins with text.
+    /// The children that are written. Blanks stay where they are all the content, behind text, and under
+    /// `xml:space="preserve"`.
     fn children(&self, parent: usize) -> Vec<usize> {
         let records = &self.tree.records;
         let mut children: Vec<usize> = self.tree.children(parent).collect();
-        let is_blank =
-            |at: usize| records[at].kind == Kind::Text && records[at].value.trim_ascii().is_empty();
-        let begins_with_text =
-            children.first().is_some_and(|at| records[*at].kind == Kind::Text && !is_blank(*at));
-        let preserves = |at: usize| records[at].name == "xml:space" && records[at].value == "preserve";
-        let keeps_blanks = children.len() == 1
-            || begins_with_text
-            || self.tree.of_tag(parent, Kind::Attribute).any(preserves);
-        if self.drops_blanks && !keeps_blanks {
-            children.retain(|at| !is_blank(*at));
+        if !self.drops_blanks || children.len() <= 1 {
+            return children;
         }
+        let space = std::iter::successors(Some(parent), |at| (*at != ROOT).then(|| records[*at].parent))
+            .flat_map(|at| self.tree.of_tag(at, Kind::Attribute))
+            .find(|at| records[*at].name == "xml:space")
+            .map(|at| records[at].value.as_str());
+        let (first, mut keeps_blanks) = (children[0], space == Some("preserve"));
+        children.retain(|at| {
+            if records[*at].kind != Kind::Text {
+                return true;
+            }
+            let is_blank = records[*at].value.trim_ascii().is_empty();
+            keeps_blanks |= !is_blank && (*at == first || space != Some("default"));
+            keeps_blanks || !is_blank
+        });
         children
     }
 
