@@ -37,10 +37,7 @@ impl Lowerer<'_> {
         if !conds.iter().any(Expr::has_subquery) || !self.is_enabled(PlanMethod::DerivedBounds) {
             return None;
         }
-        let mut known = demand.needed.clone();
-        demand.limit.iter().for_each(|limit| limit.collect_cols(&mut known));
-        demand.near.iter().for_each(|near| near.query.collect_cols(&mut known));
-        let first = unused_col(&Rel::Get(Box::new(get.clone())).filter(conds.clone()), &known);
+        let first = unused_col(&Rel::Get(Box::new(get.clone())).filter(conds.clone()), &demand.cols());
         let own = ColSet::from_cols(get.cols.iter().copied());
         let (mut conds, mut values) = (conds.clone(), Vec::new());
         for (_, cond) in conds.iter_mut().enumerate().filter(|(at, _)| chosen(*at)) {

@@ -79,6 +79,14 @@ impl Demand {
         Demand { needed, ..Demand::default() }
     }
 
+    /// The needed columns, and those that its expressions read. A new column below must have another id.
+    fn cols(&self) -> ColSet {
+        let mut cols = self.needed.clone();
+        let near = self.near.iter().flat_map(|near| [&near.query, &near.limit]);
+        self.limit.iter().chain(near).for_each(|e| e.collect_cols(&mut cols));
+        cols
+    }
+
     /// The estimated number of rows consumed, or `None` for all.
     fn wanted(&self, est: &Estimator<'_>) -> Option<f64> {
         self.limit.as_ref().map(|limit| est.guide.limit_rows(limit)).or(self.likely)

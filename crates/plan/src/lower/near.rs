@@ -24,7 +24,7 @@ pub(super) struct Near {
     vector: Expr,
     distance: Distance,
     pub(super) query: Expr,
-    limit: Expr,
+    pub(super) limit: Expr,
 }
 
 impl Near {
