@@ -91,6 +91,8 @@ impl Lowerer<'_> {
         let (mut rel, is_volatile) = (u.rel.clone(), !u.rel.may_copy());
         if is_volatile {
             rel.share_subqueries_of_run();
+        } else if exists {
+            crate::optimize::drop_ordering(&mut rel);
         }
         let rel = crate::optimize::optimize(rel, wanted, &self.est)?;
         self.frames.push(Vec::new());

@@ -43,6 +43,7 @@ pub(crate) use join_order::said_by_all_arms;
 pub use probe::Probe;
 pub(crate) use prune::{Place, candidates, foremost, looked_up};
 pub(crate) use selectivity::Input;
+pub(crate) use unused::drop_ordering;
 
 /// Rewrites a plan of which the columns in `output` are read.
 pub(crate) fn optimize(mut rel: Rel, output: &[ColId], estimator: &Estimator<'_>) -> Result<Rel> {

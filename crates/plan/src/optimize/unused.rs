@@ -72,6 +72,20 @@ pub(super) fn trim(rel: &mut Rel, mut needed: ColSet) {
     rel.for_each_input_mut(&mut |input| trim(input, needed.clone()));
 }
 
+/// Drops the ORDER BY and DISTINCT of a query that is only asked whether it has a row. Its first row then ends it.
+pub(crate) fn drop_ordering(rel: &mut Rel) {
+    match rel {
+        Rel::Project { input, .. } | Rel::Limit { input, offset: None, .. } => drop_ordering(input),
+        Rel::Sort { input, .. } | Rel::Distinct { input } | Rel::DistinctOn { input, .. }
+            if input.may_drop() =>
+        {
+            *rel = std::mem::replace(&mut **input, Rel::single_row());
+            drop_ordering(rel);
+        }
+        _ => {}
+    }
+}
+
 /// `true` if an operator has the same result however often each of its input rows is repeated.
 fn ignores_duplicates(rel: &Rel) -> bool {
     let ignores = |call: &AggregateCall| {
