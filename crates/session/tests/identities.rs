@@ -124,6 +124,8 @@ async fn further_types_keep_their_results_until_all_nodes_agree() {
         ("cash_words(105::money) like '%hundred and%'", "false", "true"),
         ("l2_normalize('[1e-30]'::vector)", "[0]", "[1]"),
         ("split_part('a'::citext, '@', 2) is null", "false", "true"),
+        ("translate('el'::citext, 'el', 'LX')", "LX", "XX"),
+        ("replace('a'::citext, '', '-')", "a", "-a-"),
     ];
     for (call, earlier, _) in cases {
         assert_eq!(value(&mut root, &format!("select ({call})::text")).await, earlier, "{call}");

@@ -2,7 +2,7 @@
 
 use super::{Cast, PlainType, comparisons, in_parentheses, keep, split_hidden};
 use crate::cast::CastContext::{Assignment, Implicit};
-use crate::characters::{lower, to_lower};
+use crate::characters::{lower, to_lower, to_upper};
 use crate::context::EvalContext;
 use crate::datum::Datum;
 use crate::error::Result;
@@ -176,9 +176,25 @@ fn part(a: &[Datum]) -> Result<Datum> {
     Ok(found.map_or(Datum::Null, Datum::from))
 }
 
-/// Before cluster version 6, `split_part` counted like that of texts.
-pub(super) const EARLIER: &[FunctionDef] =
-    &[own("split_part", &[C, C, Ty::Int4], Ty::Text, |_, a| part_like_text(a))];
+/// Before cluster version 6, these worked like those of texts, but for the case.
+pub(super) const EARLIER: &[FunctionDef] = &[
+    own("split_part", &[C, C, Ty::Int4], Ty::Text, |_, a| part_like_text(a)),
+    own("translate", &[C, C, Ty::Text], Ty::Text, |_, a| {
+        let (from, to): (Vec<char>, Vec<char>) =
+            (text(&a[1]).chars().collect(), text(&a[2]).chars().collect());
+        let changed = |c: char| match from.iter().position(|f| lower(*f) == lower(c)) {
+            None => Some(c),
+            Some(at) => to.get(at).copied(),
+        };
+        let letters = text(&a[0]).chars().inspect(|_| meridian_budget::tick(4 * from.len()));
+        Ok(Datum::from(letters.filter_map(changed).collect::<String>()))
+    }),
+    own("replace", &[C, C, C], Ty::Text, |ctx, a| {
+        let (parts, new) = (parts(text(&a[0]), text(&a[1])), text(&a[2]));
+        ctx.allow((parts.len() - 1) * new.len())?;
+        Ok(Datum::from(parts.join(new)))
+    }),
+];
 
 fn part_like_text(a: &[Datum]) -> Result<Datum> {
     let number = a[2].as_int().unwrap_or_default();
@@ -208,6 +224,28 @@ fn of_texts(ctx: &EvalContext, function: &str, args: &[Datum]) -> Result<Datum> 
     lookup_function(function, &vec![DataType::Text; args.len()])?.call(ctx, args)
 }
 
+/// The lower case is translated first. The upper case follows, also in what the first pass has put in.
+fn translated(ctx: &EvalContext, a: &[Datum]) -> Result<Datum> {
+    let pass = |whole: Datum, from: String| {
+        of_texts(ctx, "translate", &[whole, Datum::from(from), Datum::text(text(&a[2]))])
+    };
+    let once = pass(Datum::text(text(&a[0])), to_lower(text(&a[1])))?;
+    pass(once, to_upper(text(&a[1])))
+}
+
+/// The replacement is that of a regular expression, so backslashes have a meaning in it.
+fn replaced(ctx: &EvalContext, a: &[Datum]) -> Result<Datum> {
+    let mut pattern = String::new();
+    for c in text(&a[1]).chars() {
+        if c.is_ascii_punctuation() {
+            pattern.push('\\');
+        }
+        pattern.push(c);
+    }
+    let args = [text(&a[0]), pattern.as_str(), text(&a[2]), "gi"].map(Datum::from);
+    of_texts(ctx, "regexp_replace", &args)
+}
+
 const MATCH: ScalarFn = |ctx, a| of_texts(ctx, "regexp_match", &ignoring_case(a, 2));
 const REPLACE: ScalarFn = |ctx, a| of_texts(ctx, "regexp_replace", &ignoring_case(a, 3));
 const SPLIT: ScalarFn = |ctx, a| of_texts(ctx, "regexp_split_to_array", &ignoring_case(a, 2));
@@ -231,21 +269,8 @@ pub(super) const FUNCTIONS: &[FunctionDef] = &[
     own("regexp_replace", &[C, C, Ty::Text, Ty::Text], Ty::Text, REPLACE),
     own("regexp_split_to_array", &[C, C], Ty::TextArray, SPLIT),
     own("regexp_split_to_array", &[C, C, Ty::Text], Ty::TextArray, SPLIT),
-    own("translate", &[C, C, Ty::Text], Ty::Text, |_, a| {
-        let (from, to): (Vec<char>, Vec<char>) =
-            (text(&a[1]).chars().collect(), text(&a[2]).chars().collect());
-        let changed = |c: char| match from.iter().position(|f| lower(*f) == lower(c)) {
-            None => Some(c),
-            Some(at) => to.get(at).copied(),
-        };
-        let letters = text(&a[0]).chars().inspect(|_| meridian_budget::tick(4 * from.len()));
-        Ok(Datum::from(letters.filter_map(changed).collect::<String>()))
-    }),
-    own("replace", &[C, C, C], Ty::Text, |ctx, a| {
-        let (parts, new) = (parts(text(&a[0]), text(&a[1])), text(&a[2]));
-        ctx.allow((parts.len() - 1) * new.len())?;
-        Ok(Datum::from(parts.join(new)))
-    }),
+    own("translate", &[C, C, Ty::Text], Ty::Text, translated),
+    own("replace", &[C, C, C], Ty::Text, replaced),
     own("split_part", &[C, C, Ty::Int4], Ty::Text, |_, a| part(a)),
     own("strpos", &[C, C], Ty::Int4, |_, a| {
         if text(&a[1]).is_empty() {
