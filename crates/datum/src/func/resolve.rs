@@ -176,6 +176,18 @@ fn is_applicable(def: &FunctionDef, args: &[DataType]) -> bool {
     castable && element_type(def, args).is_ok()
 }
 
+/// Functions that PostgreSQL declares over `anycompatiblearray`. Their untyped literals have the common type `text`.
+const OF_COMMON_TYPE: &[&str] = &[
+    "array_append",
+    "array_cat",
+    "array_position",
+    "array_positions",
+    "array_prepend",
+    "array_remove",
+    "array_replace",
+    "width_bucket",
+];
+
 /// The element type that the polymorphic arguments agree on; `None` when there are no such arguments.
 fn element_type(def: &FunctionDef, args: &[DataType]) -> Result<Option<DataType>, ()> {
     let mut known: Vec<DataType> = Vec::new();
@@ -196,9 +208,10 @@ fn element_type(def: &FunctionDef, args: &[DataType]) -> Result<Option<DataType>
         return Ok(None);
     }
     if known.is_empty() {
-        // Only untyped literals: an element is text, an array or an enum cannot be guessed.
+        // Only untyped literals: an element is text, but most functions cannot guess an array or an enum.
         let is_special = |i| matches!(formal(def, i), Ty::AnyArray | Ty::AnyEnum);
-        return if (0..args.len()).any(is_special) { Err(()) } else { Ok(Some(DataType::Text)) };
+        let is_text = OF_COMMON_TYPE.contains(&def.name) || !(0..args.len()).any(is_special);
+        return if is_text { Ok(Some(DataType::Text)) } else { Err(()) };
     }
     resolve_common_type("", &known).map(Some).map_err(|_| ())
 }
