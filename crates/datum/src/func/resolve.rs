@@ -339,14 +339,19 @@ fn resolve(def: &'static FunctionDef, args: &[DataType]) -> ResolvedFunction {
     // One argument's length or scale says nothing of the others, nor of the result.
     let element =
         element_type(def, args).expect("the candidate was applicable").map(|ty| ty.without_modifier());
+    // A vector stays one unless its elements must be cast. A literal that is compared with it is a vector too.
+    let is_kept =
+        |ty: &DataType| matches!(ty, DataType::Int2Vector | DataType::OidVector) && ty.element() == element;
+    let of_literal = args.iter().find(|ty| is_kept(ty) && !matches!(def.name, "||" | "array_cat"));
     let of = |ty: Ty, actual: Option<&DataType>| match ty.data_type() {
         Some(t) => t,
         None => match ty {
             Ty::AnyElement | Ty::AnyNonArray | Ty::AnyEnum => {
                 element.clone().expect("a polymorphic signature has an element type")
             }
-            Ty::AnyArray => match actual {
-                Some(a @ (DataType::Int2Vector | DataType::OidVector)) => a.clone(),
+            Ty::AnyArray => match (actual, of_literal) {
+                (Some(DataType::Unknown), Some(vector)) => vector.clone(),
+                (Some(a), _) if is_kept(a) => a.clone(),
                 _ => DataType::array(element.clone().expect("a polymorphic signature has an element type")),
             },
             _ => match actual {
