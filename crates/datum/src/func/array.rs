@@ -5,7 +5,7 @@
 
 use std::sync::Arc;
 
-use crate::array::{ArrayValue, Dimension, ELEMENTS_MAX};
+use crate::array::{ArrayValue, Dimension, ELEMENTS_MAX, MAX_DIMENSIONS};
 use crate::context::EvalContext;
 use crate::datum::Datum;
 use crate::error::{Result, SqlError};
@@ -60,8 +60,8 @@ fn in_place_of(array: &ArrayValue, elements: Vec<Datum>) -> ArrayValue {
     ArrayValue::with_dimensions(array.element_type().clone(), vec![Dimension { lower, len }], elements)
 }
 
-/// An array without so many of its last elements, or rows.
-fn without_last(_: &EvalContext, a: &[Datum]) -> Result<Datum> {
+/// An array without so many of its last elements, or rows. Its first `renumbered` dimensions count from 1.
+fn without_last(a: &[Datum], renumbered: usize) -> Result<Datum> {
     let (from, count) = (array(&a[0]), int(&a[1]));
     let len = from.dimensions().first().map_or(0, |d| d.len);
     let Some(left) =
@@ -72,7 +72,10 @@ fn without_last(_: &EvalContext, a: &[Datum]) -> Result<Datum> {
     };
     let mut dimensions = from.dimensions().to_vec();
     if let Some(first) = dimensions.first_mut() {
-        *first = Dimension { lower: 1, len: left };
+        first.len = left;
+    }
+    for dimension in dimensions.iter_mut().take(renumbered) {
+        dimension.lower = 1;
     }
     let kept = dimensions.iter().map(|d| d.len as usize).product();
     let elements =
@@ -155,13 +158,15 @@ fn dims(ty: &DataType, a: &[Datum]) -> Datum {
     }
 }
 
-/// For [`super::before_version_6`]: without its type, an empty vector has no dimensions.
+/// For [`super::before_version_6`]: without its type, an empty vector has no dimensions, and `trim_array` keeps the
+/// inner bounds.
 pub(super) static EARLIER: &[FunctionDef] = &[
     def("array_length", &[AnyArray, Int4], Int4, |_, a| Ok(length(&DataType::Unknown, a))),
     def("array_lower", &[AnyArray, Int4], Int4, |_, a| Ok(lower(&DataType::Unknown, a))),
     def("array_upper", &[AnyArray, Int4], Int4, |_, a| Ok(upper(&DataType::Unknown, a))),
     def("array_ndims", &[AnyArray], Int4, |_, a| Ok(ndims(&DataType::Unknown, a))),
     def("array_dims", &[AnyArray], Text, |_, a| Ok(dims(&DataType::Unknown, a))),
+    def("trim_array", &[AnyArray, Int4], AnyArray, |_, a| without_last(a, 1)),
 ];
 
 fn contains(x: &ArrayValue, y: &ArrayValue) -> bool {
@@ -322,7 +327,7 @@ pub(super) const OPERATORS: &[FunctionDef] = &[
 pub(super) const FUNCTIONS: &[FunctionDef] = &[
     def("array_append", &[AnyArray, AnyElement], AnyArray, append).on_null(),
     def("array_prepend", &[AnyElement, AnyArray], AnyArray, prepend).on_null(),
-    def("trim_array", &[AnyArray, Int4], AnyArray, without_last),
+    def("trim_array", &[AnyArray, Int4], AnyArray, |_, a| without_last(a, MAX_DIMENSIONS)),
     def("array_cat", &[AnyArray, AnyArray], AnyArray, cat).on_null(),
     typed("array_length", &[AnyArray, Int4], Int4, |_, call, a| Ok(length(&call.arg_types[0], a))),
     typed("array_lower", &[AnyArray, Int4], Int4, |_, call, a| Ok(lower(&call.arg_types[0], a))),
