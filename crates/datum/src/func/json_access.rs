@@ -9,6 +9,7 @@ use crate::context::EvalContext;
 use crate::datum::Datum;
 use crate::error::{Result, SqlError};
 use crate::format::quote_json;
+use crate::func::picture::is_blank;
 use crate::func::registry::Ty::{Bool, Int4, Json, Jsonb, Text, TextArray};
 use crate::func::registry::{FunctionDef, def};
 use crate::jsonb::parse::{Written, unescaped};
@@ -132,13 +133,18 @@ fn element<'a, D: Document<'a>>(document: D, at: i64) -> Option<D> {
     usize::try_from(at).ok().and_then(|at| document.nth(at))
 }
 
+/// A step of a path as a position in an array. Blanks may precede the number, but not follow it.
+pub(super) fn position_of(step: &str) -> Option<i32> {
+    step.trim_start_matches(is_blank).parse().ok()
+}
+
 /// What a path of keys and numbers leads to.
 fn follow<'a, D: Document<'a>>(mut document: D, path: &[Datum]) -> Result<Option<D>> {
     for step in path {
         let Some(step) = step.as_str() else { return Ok(None) };
         let next = match document.kind() {
             Kind::Object => document.member(step)?,
-            Kind::Array => step.trim().parse::<i32>().ok().and_then(|at| element(document, i64::from(at))),
+            Kind::Array => position_of(step).and_then(|at| element(document, i64::from(at))),
             _ => None,
         };
         match next {

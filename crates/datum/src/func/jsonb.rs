@@ -5,7 +5,7 @@ use std::borrow::Cow;
 use crate::context::EvalContext;
 use crate::datum::Datum;
 use crate::error::{Result, SqlError};
-use crate::func::json_access::Document;
+use crate::func::json_access::{Document, position_of};
 use crate::func::registry::Ty::{Bool, Int4, Json, JsonPath, Jsonb, Text, TextArray};
 use crate::func::registry::{FunctionDef, def};
 use crate::interrupt::is_among;
@@ -152,7 +152,7 @@ fn changed<'a>(
             Ok(Value::Object(members))
         }
         Value::Array(mut items) => {
-            let number = step.trim().parse::<i32>().map_err(|_| {
+            let number = position_of(step).ok_or_else(|| {
                 let message = format!("path element at position {} is not an integer: \"{step}\"", level + 1);
                 SqlError::new(SqlState::INVALID_TEXT_REPRESENTATION, message)
             })?;

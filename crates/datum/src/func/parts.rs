@@ -12,7 +12,7 @@ use crate::array::{ArrayValue, Dimension, ELEMENTS_MAX, check_dimensions};
 use crate::context::EvalContext;
 use crate::datum::Datum;
 use crate::error::{Result, SqlError};
-use crate::func::json_access::Document;
+use crate::func::json_access::{Document, position_of};
 use crate::func::registry::{FunctionDef, Ty, def};
 use crate::jsonb::{Node, Value};
 use crate::state::SqlState;
@@ -321,9 +321,9 @@ fn behind_gap<'a>(mut items: Vec<Value<'a>>, at: i64, new: Value<'a>) -> Result<
 fn created<'a>(path: &[&'a str], new: Value<'a>) -> Result<Value<'a>> {
     let Some((step, rest)) = path.split_first() else { return Ok(new) };
     let inner = created(rest, new)?;
-    Ok(match step.trim_ascii_start().parse::<i32>() {
-        Ok(at) => Value::Array(behind_gap(Vec::new(), i64::from(at), inner)?),
-        Err(_) => Value::Object(vec![(Cow::Borrowed(*step), inner)]),
+    Ok(match position_of(step) {
+        Some(at) => Value::Array(behind_gap(Vec::new(), i64::from(at), inner)?),
+        None => Value::Object(vec![(Cow::Borrowed(*step), inner)]),
     })
 }
 
@@ -343,7 +343,7 @@ fn placed<'a>(document: Node<'a>, path: &[&'a str], level: usize, new: Value<'a>
             Ok(Value::Object(members))
         }
         Value::Array(mut items) => {
-            let number: i32 = step.trim().parse().map_err(|_| not_a_number(level, step))?;
+            let number = position_of(step).ok_or_else(|| not_a_number(level, step))?;
             let at = if number < 0 { i64::from(number) + items.len() as i64 } else { i64::from(number) };
             if at < 0 {
                 return Err(before_start(level, i64::from(number)));
