@@ -1,5 +1,6 @@
 //! The type input functions.
 
+use std::str::FromStr;
 use std::sync::Arc;
 
 use crate::array::ArrayValue;
@@ -33,13 +34,8 @@ pub fn parse_text(ctx: &EvalContext, text: &str, data_type: &DataType) -> Result
         DataType::Bool => {
             Datum::Bool(parse_bool(text).ok_or_else(|| SqlError::invalid_text("boolean", text))?)
         }
-        DataType::Float8 => Datum::Float8(parse_float(text, "double precision", |v| v.is_infinite())?),
-        DataType::Float4 => {
-            Datum::Float4(parse_float(text, "real", |v| (v as f32).is_infinite()).and_then(|_| {
-                let single = parse_single(text)?;
-                Ok(single)
-            })?)
-        }
+        DataType::Float8 => Datum::Float8(parse_float(text, "double precision")?),
+        DataType::Float4 => Datum::Float4(parse_float(text, "real")?),
         DataType::Numeric(_) => Datum::Numeric(parse_numeric(text)?),
         DataType::Bytea => Datum::Bytea(parse_bytea(text)?.into()),
         DataType::Date => Datum::Date(parse_date(ctx, text)?),
@@ -204,17 +200,6 @@ fn parse_bool(text: &str) -> Option<bool> {
     None
 }
 
-fn float_special(trimmed: &str) -> Option<f64> {
-    let bare = trimmed.strip_prefix(['-', '+']).unwrap_or(trimmed);
-    if bare.eq_ignore_ascii_case("nan") {
-        return Some(f64::NAN);
-    }
-    if bare.eq_ignore_ascii_case("infinity") || bare.eq_ignore_ascii_case("inf") {
-        return Some(if trimmed.starts_with('-') { f64::NEG_INFINITY } else { f64::INFINITY });
-    }
-    None
-}
-
 fn is_zero_text(trimmed: &str) -> bool {
     let mantissa = trimmed.split(['e', 'E']).next().unwrap_or(trimmed);
     !mantissa.bytes().any(|b| (b'1'..=b'9').contains(&b))
@@ -225,33 +210,19 @@ fn float_range(text: &str, type_name: &str) -> SqlError {
     SqlError::new(SqlState::NUMERIC_VALUE_OUT_OF_RANGE, message)
 }
 
-fn parse_float(text: &str, type_name: &str, overflows: impl Fn(f64) -> bool) -> Result<f64> {
+/// Reads a float in its own precision, because rounding twice could miss the nearest value.
+fn parse_float<T: FromStr + Copy + Into<f64>>(text: &str, type_name: &str) -> Result<T> {
     let trimmed = text.trim_matches(blank);
-    if let Some(v) = float_special(trimmed) {
-        return Ok(v);
-    }
-    // Rust's own special names are excluded above or must be refused.
-    if !trimmed.starts_with(|c: char| c.is_ascii_digit() || matches!(c, '-' | '+' | '.')) {
-        return Err(SqlError::invalid_text(type_name, text));
-    }
-    let Ok(v) = trimmed.parse::<f64>() else { return Err(SqlError::invalid_text(type_name, text)) };
-    if overflows(v) || (v == 0.0 && !is_zero_text(trimmed)) {
+    let bare = trimmed.strip_prefix(['-', '+']).unwrap_or(trimmed);
+    // A NaN has no sign.
+    let written = if bare.eq_ignore_ascii_case("nan") { bare } else { trimmed };
+    let value: T = written.parse().map_err(|_| SqlError::invalid_text(type_name, text))?;
+    let wide: f64 = value.into();
+    let overflows = wide.is_infinite() && !bare.starts_with(['i', 'I']);
+    if overflows || (wide == 0.0 && !is_zero_text(trimmed)) {
         return Err(float_range(trimmed, type_name));
     }
-    Ok(v)
-}
-
-fn parse_single(text: &str) -> Result<f32> {
-    let trimmed = text.trim_matches(blank);
-    if let Some(v) = float_special(trimmed) {
-        return Ok(v as f32);
-    }
-    // Parsed as a single at once: rounding twice could miss the nearest value.
-    let Ok(v) = trimmed.parse::<f32>() else { return Err(SqlError::invalid_text("real", text)) };
-    if v == 0.0 && !is_zero_text(trimmed) {
-        return Err(float_range(trimmed, "real"));
-    }
-    Ok(v)
+    Ok(value)
 }
 
 /// Uses a table, because a branch between digits and letters is often mispredicted in random UUIDs.
