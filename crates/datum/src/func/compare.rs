@@ -35,10 +35,11 @@ fn widened(ctx: &EvalContext, time: &Datum, zoned: bool) -> i128 {
         Datum::Date(i32::MAX) => i128::from(i64::MAX),
         Datum::Date(days) => {
             let local = i128::from(*days) * i128::from(US_PER_DAY);
-            match i64::try_from(local) {
+            let moment = match i64::try_from(local) {
                 Ok(l) if zoned => i128::from(ctx.time_zone.to_utc(l)),
-                _ => local.min(i128::from(i64::MAX) - 1),
-            }
+                _ => local,
+            };
+            moment.min(i128::from(i64::MAX) - 1)
         }
         Datum::Timestamp(us) if zoned && !is_infinite(*us) => i128::from(ctx.time_zone.to_utc(*us)),
         Datum::Timestamp(us) | Datum::TimestampTz(us) => i128::from(*us),
