@@ -206,7 +206,7 @@ impl Shown {
                     // The sign has a place of its own where the interval's years are negative.
                     None => {
                         let width = n as usize + usize::from(self.year < 0 && n > 1);
-                        signed_within(y % 10i64.pow(n), width, fill)
+                        signed_within(if n == 4 { y } else { y % 10i64.pow(n) }, width, fill)
                     }
                 }
             }
