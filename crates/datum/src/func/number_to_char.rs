@@ -340,6 +340,7 @@ fn of_float(format: &str, value: f64, significant: usize) -> Result<Datum> {
     let value = if is_real { f64::from(value as f32 * factor as f32) } else { value * factor };
     if !value.is_finite() {
         let name = if value.is_nan() { "NaN" } else { "Infinity" };
+        template.post = template.post.min(significant.saturating_sub(name.len()));
         return Ok(write(template, value < 0.0, name));
     }
     // Digits that the type cannot vouch for are not shown.
