@@ -241,8 +241,7 @@ fn fill(ctx: &EvalContext, a: &[Datum]) -> Result<Datum> {
         let message = "dimension array or low bound array cannot be null";
         return Err(SqlError::new(SqlState::NULL_VALUE_NOT_ALLOWED, message));
     }
-    let lengths = array(&a[1]);
-    if lengths.dimensions().len() > 1 {
+    if a[1..].iter().any(|list| array(list).dimensions().len() > 1) {
         let detail = "Dimension array must be one dimensional.";
         return Err(subscripts("wrong number of array subscripts", detail));
     }
@@ -251,7 +250,7 @@ fn fill(ctx: &EvalContext, a: &[Datum]) -> Result<Datum> {
         let all: Option<Vec<i32>> = of.elements().iter().map(number).collect();
         all.ok_or_else(|| SqlError::new(SqlState::NULL_VALUE_NOT_ALLOWED, "dimension values cannot be null"))
     };
-    let lengths = numbers(lengths)?;
+    let lengths = numbers(array(&a[1]))?;
     let bounds = a.get(2).map(|b| numbers(array(b))).transpose()?.unwrap_or_else(|| vec![1; lengths.len()]);
     if bounds.len() != lengths.len() {
         let detail = "Low bound array has different size than dimensions array.";
@@ -261,7 +260,7 @@ fn fill(ctx: &EvalContext, a: &[Datum]) -> Result<Datum> {
     let count = lengths
         .iter()
         .try_fold(1i64, |n, len| n.checked_mul(i64::from(*len)).filter(|n| (0..=ELEMENTS_MAX).contains(n)));
-    let count = count.ok_or_else(|| {
+    let count = count.filter(|_| lengths.iter().all(|len| *len >= 0)).ok_or_else(|| {
         let message = format!("array size exceeds the maximum allowed ({ELEMENTS_MAX})");
         SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, message)
     })?;
