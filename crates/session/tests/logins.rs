@@ -152,7 +152,14 @@ async fn the_session_of_a_dropped_role_may_do_nothing() {
 
 #[tokio::test]
 async fn nor_may_it_in_functions_or_to_other_sessions() {
-    let (world, mut root) = world().await;
+    let (world, _) = world().await;
+    let params = SessionParams {
+        user: "root".into(),
+        database: "defaultdb".into(),
+        backend_pid: 1,
+        ..Default::default()
+    };
+    let mut root = world.factory.open(params).await.unwrap();
     last(&mut root, &["alter role ann superuser"]).await;
     let (sql, plpgsql) = ("'select count(*) from t'", "'begin return (select count(*) from t); end'");
     last(&mut root, &[&format!("create function f() returns bigint language sql as {sql}")]).await;

@@ -337,7 +337,8 @@ pub(super) fn table_of<'s>(stmt: &'s Statement, lock: &LockInfo) -> Option<(&'s 
 pub(crate) async fn call(stmt: &Statement, function: CatalogFunction, args: &[Datum]) -> Result<Datum> {
     let pid = args[0].as_int().and_then(|pid| i32::try_from(pid).ok()).unwrap_or_default();
     let all = sessions(stmt).await?;
-    let session = all.iter().find(|s| s.pid == pid);
+    // All sessions of jobs have the pid 0, which a caller may have got for a prepared transaction.
+    let session = all.iter().find(|s| s.pid == pid && pid != 0);
     let signal = match function {
         CatalogFunction::BlockingPids | CatalogFunction::IsBlockedBy => {
             let pids = match session {

@@ -332,6 +332,9 @@ async fn a_background_change_waits_for_a_session_behind_a_prepared_transaction()
         let states =
             "SELECT string_agg(state, ' ') FROM meridian.schema_changes WHERE statement LIKE '%DROP spare'";
         assert_eq!(ask(&cases.other, states).await, "running");
+        // The blocker 0 is the prepared transaction, and not the job's session.
+        let signals = "SELECT (pg_cancel_backend(0) OR pg_terminate_backend(0))::int";
+        assert_eq!(ask(&cases.other, signals).await, "0");
         // The pause lets a change that does not wait take effect.
         run(&cases.other, "SELECT pg_sleep(1)").await;
         let spare = ask(&cases.other, SPARE_COLUMNS).await;
