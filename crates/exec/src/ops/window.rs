@@ -28,6 +28,8 @@ pub(super) struct WindowOp<'a> {
     plan: &'a Window,
     /// `None` when it has ended.
     input: Option<BoxOperator<'a>>,
+    /// The offsets of each function's frame; empty before [`WindowOp::begin`].
+    offsets: Vec<[usize; 2]>,
     /// Rows whose functions are not computed yet; the first one begins a partition.
     held: Option<Batch>,
     share: Share,
@@ -50,6 +52,7 @@ impl<'a> WindowOp<'a> {
             ctx,
             plan,
             input: None,
+            offsets: Vec::new(),
             held: None,
             share: ctx.stmt.memory.share(),
             whole: Default::default(),
@@ -58,6 +61,16 @@ impl<'a> WindowOp<'a> {
             out: Pieces::default(),
             disk: 0,
         }
+    }
+
+    /// Evaluates the frames' offsets, which hold for all partitions and are checked even without rows.
+    pub(super) async fn begin(&mut self) -> Result<()> {
+        let plan = self.plan;
+        for call in &plan.functions {
+            let own = offsets(self.ctx, &call.frame).await?;
+            self.offsets.push(own);
+        }
+        Ok(())
     }
 }
 
@@ -152,12 +165,8 @@ struct RangeValues<'a> {
     descending: bool,
 }
 
-async fn frame<'a>(
-    ctx: Ctx<'_>,
-    plan: &'a WindowFrame,
-    values: &'a [Column],
-    descending: bool,
-) -> Result<Frame<'a>> {
+/// The offsets of a frame's start and end. The distances of RANGE are only checked.
+async fn offsets(ctx: Ctx<'_>, plan: &WindowFrame) -> Result<[usize; 2]> {
     let mut offsets = [0, 0];
     for (offset, bound) in offsets.iter_mut().zip([&plan.start, &plan.end]) {
         let (FrameBound::Preceding(e) | FrameBound::Following(e)) = bound else { continue };
@@ -173,6 +182,15 @@ async fn frame<'a>(
             SqlError::new(SqlState::INVALID_PRECEDING_OR_FOLLOWING_SIZE, message)
         })?;
     }
+    Ok(offsets)
+}
+
+fn frame<'a>(
+    plan: &'a WindowFrame,
+    offsets: [usize; 2],
+    values: &'a [Column],
+    descending: bool,
+) -> Frame<'a> {
     let has_distance = |b: &FrameBound| matches!(b, FrameBound::Preceding(_) | FrameBound::Following(_));
     let range = values.split_first().map(|(key, edges)| {
         let mut edges = edges.iter();
@@ -180,7 +198,7 @@ async fn frame<'a>(
         let end = has_distance(&plan.end).then(|| edges.next()).flatten();
         RangeValues { key, start, end, descending }
     });
-    Ok(Frame { plan, start: offsets[0], end: offsets[1], range })
+    Frame { plan, start: offsets[0], end: offsets[1], range }
 }
 
 fn null_offset(which: &str) -> SqlError {
@@ -360,8 +378,8 @@ impl<'a> WindowOp<'a> {
     pub(super) async fn run_by_owner(&self, mut batch: Batch, owners: &[u32]) -> Result<Batch> {
         let partitions = partitions(self.plan, &batch, owners);
         let mut added = Vec::with_capacity(self.plan.functions.len());
-        for call in &self.plan.functions {
-            added.push(self.call(call, &batch, &partitions).await?);
+        for (at, call) in self.plan.functions.iter().enumerate() {
+            added.push(self.call(call, self.offsets[at], &batch, &partitions).await?);
         }
         for column in added {
             batch.push_column(column);
@@ -369,11 +387,17 @@ impl<'a> WindowOp<'a> {
         Ok(batch)
     }
 
-    async fn call(&self, call: &WindowCall, batch: &Batch, partitions: &[Partition]) -> Result<Column> {
+    async fn call(
+        &self,
+        call: &WindowCall,
+        offsets: [usize; 2],
+        batch: &Batch,
+        partitions: &[Partition],
+    ) -> Result<Column> {
         let (mut args, passes) = arguments(self.ctx, call, batch).await?;
         let values = args.split_off(args.len() - call.frame_args);
         let descending = self.plan.order_by.first().is_some_and(|k| k.descending);
-        let frame = frame(self.ctx, &call.frame, &values, descending).await?;
+        let frame = frame(&call.frame, offsets, &values, descending);
         let mut out = Column::with_capacity(&call.ty, batch.len());
         for p in partitions {
             self.ctx.stmt.checkpoint().await?;
@@ -539,6 +563,9 @@ fn value(f: &WindowFunction, args: &[Column], p: &Partition, row: usize, frame: 
 impl Operator for WindowOp<'_> {
     fn next(&mut self) -> Next<'_> {
         Box::pin(async move {
+            if self.offsets.is_empty() {
+                self.begin().await?;
+            }
             loop {
                 if let Some(piece) = self.out.next() {
                     return Ok(Some(piece));

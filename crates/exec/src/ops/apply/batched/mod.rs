@@ -269,11 +269,12 @@ impl<'a> Run<'a> {
                 Ok(steps::distinct_on(self.rows(input, usize::MAX).await?, keys))
             }
             Op::Window(window) => {
+                let mut op = WindowOp::without_input(self.ctx, window);
+                op.begin().await?;
                 let input = self.rows(&window.input, usize::MAX).await?.only_whole();
                 if input.rows.is_empty() {
                     return Ok(Grouped { rows: Batch::with_capacity(&plan.types[..], 0), ..input });
                 }
-                let op = WindowOp::without_input(self.ctx, window);
                 let rows = op.run_by_owner(input.rows, &input.owners).await?;
                 Ok(Grouped { rows, owners: input.owners, is_cut: input.is_cut })
             }
