@@ -331,6 +331,11 @@ impl<'b> Run<'_, 'b> {
         let plan = |ctx: &PlanContext<'_>| (crate::plan_statement(ctx, &statement), ctx.eval.has_told_time());
         let ((planned, has_read_clock), read) = self.with_context(variables, types, &[], plan);
         let planned = planned.map_err(|e| in_statement(e, text))?;
+        // The binder infers the types of further parameters, as for a client, but nothing would give them values.
+        if planned.param_types.len() > types.len() {
+            let message = format!("there is no parameter ${}", planned.param_types.len());
+            return Err(in_statement(SqlError::new(SqlState::UNDEFINED_PARAMETER, message), text));
+        }
         self.authorize(&planned.needs)?;
         let depends = self.profile.has_custom_plans && !planned.probes.is_empty();
         let source = depends.then(|| (statement, variables.clone(), types.to_vec()));
