@@ -283,12 +283,16 @@ impl<'b> Frame<'b> {
         self.layout = None;
     }
 
+    /// The first slot of the body's own variables.
+    fn end_of_parameters(&self) -> usize {
+        self.levels.get(1).map_or(self.slots.len(), |body| body.from)
+    }
+
     /// The slot that holds the parameter which was declared in slot `at`. A named row has a second one, with fields.
     pub(super) fn parameter(&self, at: usize) -> usize {
-        let end = self.levels.get(1).map_or(self.slots.len(), |body| body.from);
         let is_own = |slot: &Slot<'_>| matches!(slot.held, Held::Row(_)) && slot.name == self.slots[at].name;
         let is_row = |ty: DataType| ty == DataType::Record || ty.is_composite();
-        self.slots[..end]
+        self.slots[..self.end_of_parameters()]
             .iter()
             .rposition(is_own)
             .filter(|_| is_row(self.slots[at].data_type()))
@@ -369,7 +373,7 @@ impl<'b> Frame<'b> {
         let mut path = target.path.as_slice();
         let first = path.first().ok_or_else(unknown)?;
         let mut slot = match first.strip_prefix('$').and_then(|n| n.parse::<usize>().ok()) {
-            Some(n @ 1..) => (n <= self.slots.len()).then(|| self.parameter(n - 1)),
+            Some(n @ 1..) => (n <= self.end_of_parameters()).then(|| self.parameter(n - 1)),
             _ => self.find(first),
         };
         let is_scalar = |at: usize| {

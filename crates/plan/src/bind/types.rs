@@ -315,10 +315,12 @@ impl Binder<'_> {
 
     /// `$n`.
     pub(super) fn parameter(&mut self, text: &str, position: u32) -> Result<Expr> {
+        // The variables that follow a routine's parameters have no numbers.
+        let last = self.ctx.variables.0.first().map_or(PARAMS_MAX, |parameters| parameters.values.len());
         let number: usize = text
             .strip_prefix('$')
             .and_then(|n| n.parse().ok())
-            .filter(|n| (1..=PARAMS_MAX).contains(n))
+            .filter(|n| (1..=last).contains(n))
             // PL/pgSQL's `$0` is a variable of that name.
             .or_else(|| self.variables().position(|v| *v.name == *text).map(|index| index + 1))
             .ok_or_else(|| super::params::undefined(text, position))?;

@@ -190,12 +190,7 @@ impl DdlBinder<'_> {
         let mut plans = Vec::with_capacity(statements.len());
         for statement in statements.iter().filter(|s| is_analyzed(s)) {
             let statement = ParsedStatement { only_defines: true, ..statement.clone() };
-            let planned = crate::plan_statement(&ctx, &statement).map_err(SqlError::without_position)?;
-            if planned.param_types.len() > types.len() {
-                let message = format!("there is no parameter ${}", planned.param_types.len());
-                return Err(SqlError::new(SqlState::UNDEFINED_PARAMETER, message));
-            }
-            plans.push(planned);
+            plans.push(crate::plan_statement(&ctx, &statement).map_err(SqlError::without_position)?);
         }
         let last = plans.last().filter(|_| statements.last().is_some_and(is_analyzed));
         let row = match desc.returns {
