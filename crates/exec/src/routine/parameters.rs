@@ -58,6 +58,13 @@ impl<'b> Run<'_, 'b> {
                 None => RowValue::of(&values, &p.ty),
             };
             self.frame.set_row(slot, row);
+        } else if let Some(routine) = self.routine.filter(|_| p.mode.is_input())
+            && let Some((_, ty)) = routine.record_types.iter().find(|(name, _)| *name == p.name)
+        {
+            let fields = Fields::of_type(ty);
+            let values = vec![Datum::Null; fields.len()];
+            self.frame.set_row(slot, RowValue { fields, values });
+            self.frame.clear_row(slot);
         }
     }
 

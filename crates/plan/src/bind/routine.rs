@@ -23,6 +23,14 @@ use crate::physical::SetFunction;
 use crate::routine::{Routine, Variables, labelled_row};
 use crate::session::SessionStatement;
 
+/// See [`Routine::record_types`].
+fn record_types(routine: &Routine, args: &[Expr]) -> Vec<(String, DataType)> {
+    let records = routine.desc.inputs().zip(args).filter(|(p, _)| p.ty == DataType::Record);
+    records
+        .filter_map(|(p, argument)| Some((p.name.clone(), super::row::described_type(argument)?)))
+        .collect()
+}
+
 /// The names of a routine's variables, as if they were columns around the statement.
 pub(crate) fn variables_scope(variables: &Variables) -> FromScope {
     let mut scope = FromScope::default();
@@ -343,7 +351,8 @@ impl Binder<'_> {
         refuse_aggregate(&routine, at)?;
         let args = self.routine_arguments(&routine, given, is_variadic, at)?;
         let (collation, has_unicode_cases) = (self.collation_of_call(&args)?, self.keeps_unicode_cases());
-        let routine = Routine { collation, has_unicode_cases, ..routine };
+        let routine =
+            Routine { collation, has_unicode_cases, record_types: record_types(&routine, &args), ..routine };
         let result = routine.result.clone();
         self.declare_result(&result);
         match self.inlined(&routine, &args) {
@@ -389,6 +398,7 @@ impl Binder<'_> {
         let given = args.iter().enumerate().map(|(i, (a, _))| (name_of(i), a.clone()));
         let args = self.routine_arguments(&routine, given.collect(), is_variadic, at)?;
         routine.collation = self.collation_of_call(&args)?;
+        routine.record_types = record_types(&routine, &args);
         self.effects.runs_routines = true;
         let short = &*dotted::split(name).1;
         let outputs = match routine.columns.as_slice() {
@@ -432,7 +442,11 @@ impl Binder<'_> {
         let desc = if has_placeholders { with_placeholders(&routine.desc) } else { routine.desc.clone() };
         let called = Routine { desc, ..routine.clone() };
         let args = self.routine_arguments(&called, args, call.variadic, call.position)?;
-        let routine = Routine { collation: self.collation_of_call(&args)?, ..routine };
+        let routine = Routine {
+            collation: self.collation_of_call(&args)?,
+            record_types: record_types(&called, &args),
+            ..routine
+        };
         let takes_argument = |p: &&Parameter| has_placeholders || p.mode != Mode::Out;
         let args = args.iter().zip(routine.desc.parameters.iter().filter(takes_argument));
         let args = args.filter(|(_, p)| p.mode != Mode::Out);

@@ -150,6 +150,18 @@ pub(super) fn described(row: Expr, ty: DataType) -> Expr {
     Expr::Call { function, args: vec![row, Expr::Const(pattern, DataType::Record)] }
 }
 
+/// The type that [`described`] has given to an argument, which may have got its collations since.
+pub(super) fn described_type(argument: &Expr) -> Option<DataType> {
+    let Expr::Call { function, args } = argument else { return None };
+    match args.as_slice() {
+        [_, Expr::Const(Datum::Record(pattern), ty)] if function.def.name == WITH_TYPE.name => {
+            Some(pattern.type_within(ty).clone())
+        }
+        [row, _] if function.def.name == "with_collations" => described_type(row),
+        _ => None,
+    }
+}
+
 /// The `t` of `(t)` and of `(t.*)`, and whether there is a star.
 pub(super) fn named_row(e: &ast::Expr) -> Option<(&ast::Ident, bool)> {
     match super::expr::strip_nested(e) {

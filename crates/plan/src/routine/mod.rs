@@ -188,6 +188,8 @@ pub struct Routine {
     pub has_unicode_cases: bool,
     /// Its set has one more column, which is NULL for a row that is NULL as a whole.
     pub has_witness: bool,
+    /// The types of the call's rows for parameters of type `record`, by name. A NULL does not tell its fields.
+    pub record_types: Vec<(String, DataType)>,
 }
 
 impl Routine {
@@ -211,6 +213,7 @@ impl Routine {
                     collation: None,
                     has_unicode_cases: false,
                     has_witness: false,
+                    record_types: Vec::new(),
                 };
             }
             Returns::Value(ty) => ty.clone(),
@@ -227,6 +230,7 @@ impl Routine {
             collation: None,
             has_unicode_cases: false,
             has_witness: false,
+            record_types: Vec::new(),
         }
     }
 
