@@ -234,7 +234,7 @@ impl<'h, 'b> Run<'h, 'b> {
         self.keeps_keys = true;
         let rows = self.statement(query, wanted).await;
         self.keeps_keys = false;
-        rows
+        rows.and_then(|rows| rows.check_opened().map(|()| rows))
     }
 
     /// The name that a variable holds, if it holds one.

@@ -67,12 +67,7 @@ impl<'h, 'b> Run<'h, 'b> {
             }
             Over::Rows { targets, source } => {
                 let mut rows = self.source(source, Wanted::AsAsked).await?;
-                if !rows.has_rows {
-                    return Err(SqlError::new(
-                        SqlState::SYNTAX_ERROR,
-                        "cannot open a query that gives no rows",
-                    ));
-                }
+                rows.check_opened()?;
                 if rows.rows.is_empty() && self.rest.is_none() {
                     // As after SELECT INTO, the targets do not keep an earlier row.
                     let values = vec![Datum::Null; rows.fields.len()];

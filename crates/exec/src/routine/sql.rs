@@ -42,6 +42,15 @@ impl Rows {
         )
     }
 
+    /// Refuses a statement without a result for a cursor or a loop. The error undoes what it has done.
+    pub(super) fn check_opened(&self) -> Result<()> {
+        if self.has_rows {
+            return Ok(());
+        }
+        let message = format!("cannot open {} query as cursor", super::name_of(&self.query.1));
+        Err(SqlError::new(SqlState::INVALID_CURSOR_DEFINITION, message))
+    }
+
     /// `true` unless the statement is a query or a write.
     pub(super) fn are_of_utility(&self) -> bool {
         let planned = &self.query.1;
@@ -256,7 +265,7 @@ impl<'h, 'b> Run<'h, 'b> {
         self.keeps_keys = true;
         let rows = self.source(source, Wanted::AsFetched).await;
         self.keeps_keys = false;
-        rows.map(apart)
+        rows.and_then(|rows| rows.check_opened().map(|()| apart(rows)))
     }
 
     /// The value of an expression, and its type.
