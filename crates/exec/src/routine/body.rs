@@ -75,13 +75,16 @@ impl Body {
         // Unicode escapes can spell any name.
         let names_trigger = text.contains("tg_") || text.contains("u&");
         let names_region = text.contains(meridian_catalog::ROW_REGION);
+        let names_field = |name: &str| {
+            text.split('.').skip(1).any(|rest| rest.trim_start().trim_start_matches('"').starts_with(name))
+        };
         Ok(Arc::new(Body {
             code,
             coercions: Kept::default(),
             names_result: text.contains("$0"),
             names_trigger,
             names_region,
-            names_system_column: text.contains(".ctid") || text.contains(".tableoid"),
+            names_system_column: names_field("ctid") || names_field("tableoid"),
             has_backslash: text.contains('\\'),
             catalog: Arc::downgrade(catalog),
         }))
