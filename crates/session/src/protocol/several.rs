@@ -25,7 +25,7 @@ use crate::api::{Flow, ResultSink};
 use crate::protocol::statements::PreparedStatements;
 use crate::run::step_kind::Kind;
 use crate::session::Session;
-use crate::txn::journal::{Call, Lost, Request};
+use crate::txn::journal::{Lost, Request};
 use crate::txn::redo::Effect;
 use crate::txn::store::Outlook;
 
@@ -111,7 +111,8 @@ impl Session {
         let plan = Arc::new(plan);
         self.txn.has_more = left.len() > 1 + more;
         let kind = self.txn.kind_of(&self.portals, &plan, || self.snapshot());
-        let result = self.submit(Request::Run(Call::described(plan, Vec::new())), sink).await;
+        let call = self.call_without_values(plan)?;
+        let result = self.submit(Request::Run(call), sink).await;
         let lasts = match kind {
             Kind::Step => false,
             // These have had no effect if they meet a conflict.

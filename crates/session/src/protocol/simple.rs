@@ -17,11 +17,11 @@
 
 use std::sync::Arc;
 
-use meridian_datum::{DataType, Datum, SqlError, parse_text};
-use meridian_plan::{Literal, ParsedStatement, Template};
+use meridian_datum::{DataType, Datum, SqlError, SqlState, parse_text};
+use meridian_plan::{Literal, ParsedStatement, StatementPlan, Template};
 use meridian_tuning::{shortcut, tunable};
 
-use crate::cache;
+use crate::cache::{self, CachedPlan};
 use crate::client::Client;
 use crate::session::Session;
 use crate::txn::Txn;
@@ -57,7 +57,7 @@ impl Session {
         let text = self.client.conforming(text)?;
         let sql = &*text;
         if let Some((_, plan)) = self.cached(&text, &[]) {
-            return Ok(Query::One(Call::described(plan, Vec::new())));
+            return self.call_without_values(plan).map(Query::One);
         }
         // A job stores the text of its statement, and a template has that of an earlier one.
         let template = Template::of(sql)
@@ -93,7 +93,17 @@ impl Session {
             self.plans.mark_unfit(&template.text);
         }
         let plan = if is_passing { Arc::new(plan) } else { self.cache_plan(&text, &[], &parsed, plan) };
-        Ok(Query::One(Call::described(plan, Vec::new())))
+        self.call_without_values(plan).map(Query::One)
+    }
+
+    /// Refuses a statement with parameters, for which a query string has no values. A plain EXPLAIN needs none.
+    pub(super) fn call_without_values(&self, plan: Arc<CachedPlan>) -> Result<Call, SqlError> {
+        let count = plan.planned.param_types.len();
+        if count == 0 || matches!(&plan.planned.plan, StatementPlan::Explain(explain) if !explain.analyze) {
+            return Ok(Call::described(plan, Vec::new()));
+        }
+        let error = SqlError::new(SqlState::UNDEFINED_PARAMETER, format!("there is no parameter ${count}"));
+        Err(self.txn.unless_failed(error))
     }
 
     fn by_template(&mut self, template: &Template, text: &Arc<str>) -> Option<Call> {
