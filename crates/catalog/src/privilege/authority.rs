@@ -305,7 +305,8 @@ impl Authority {
         secured.list(part, snapshot.roles()).options_of(&self.roles)
     }
 
-    /// The role as which it grants: the owner where it has its rights, otherwise the one that may pass on the most.
+    /// The role as which it grants and revokes: the nearest one that may pass on all that is wanted, as the owner always
+    /// may. Without such a role, it is the one that may pass on the most. A superuser acts as the owner.
     pub fn grantor(
         &self,
         snapshot: &CatalogSnapshot,
@@ -315,9 +316,6 @@ impl Authority {
     ) -> (RoleId, Privileges) {
         let Some(secured) = snapshot.secured(id) else { return (self.role, Privileges::NONE) };
         let kind = if part == Part::Whole { secured.kind } else { Securable::Column };
-        if self.is(secured.owner) {
-            return (snapshot.roles().id_of(secured.owner), kind.all());
-        }
         let list = secured.list(part, snapshot.roles());
         let whole = (part != Part::Whole).then(|| secured.list(Part::Whole, snapshot.roles()));
         let options = |role: RoleId| {
@@ -325,6 +323,17 @@ impl Authority {
             let of_whole = whole.as_ref().map_or(Privileges::NONE, |list| list.options_of(&one));
             list.options_of(&one).and(of_whole).common(wanted)
         };
+        let owner = snapshot.roles().id_of(secured.owner);
+        let mut nearer =
+            snapshot.roles().inherited_in_order(self.role).into_iter().take_while(|role| *role != owner);
+        if !self.is_superuser()
+            && let Some(role) = nearer.find(|role| options(*role).has(wanted))
+        {
+            return (role, wanted);
+        }
+        if self.is(secured.owner) {
+            return (owner, kind.all());
+        }
         let own = options(self.role);
         let others = self.roles.iter().map(|role| (*role, options(*role)));
         others.fold(

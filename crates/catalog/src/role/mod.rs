@@ -322,7 +322,12 @@ impl Roles {
     /// The role itself and all that it is a member of, directly or not. `inherited`: only those whose rights it has without
     /// SET ROLE.
     pub fn closure(&self, of: RoleId, inherited: bool) -> BTreeSet<RoleId> {
-        self.reached(of, if inherited { Tie::Inherits } else { Tie::Member })
+        self.reached(of, if inherited { Tie::Inherits } else { Tie::Member }).into_iter().collect()
+    }
+
+    /// The role itself and those whose rights it inherits, the nearest first.
+    pub(crate) fn inherited_in_order(&self, of: RoleId) -> Vec<RoleId> {
+        self.reached(of, Tie::Inherits)
     }
 
     /// Whether a role may become another one by its memberships.
@@ -330,13 +335,14 @@ impl Roles {
         self.reached(member, Tie::Sets).contains(&role)
     }
 
-    fn reached(&self, from: RoleId, tie: Tie) -> BTreeSet<RoleId> {
-        let mut found = BTreeSet::from([from]);
-        let mut next = vec![from];
-        while let Some(id) = next.pop() {
+    /// Each role once, breadth first.
+    fn reached(&self, from: RoleId, tie: Tie) -> Vec<RoleId> {
+        let (mut found, mut seen, mut next) = (vec![from], BTreeSet::from([from]), 0);
+        while let Some(id) = found.get(next).copied() {
+            next += 1;
             let Some(role) = self.get(id) else { continue };
             let held = role.memberships.iter().filter(|m| tie.holds(m, role));
-            next.extend(held.map(|m| m.of).filter(|of| found.insert(*of)));
+            found.extend(held.map(|m| m.of).filter(|of| seen.insert(*of)));
         }
         found
     }
