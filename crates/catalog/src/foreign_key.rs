@@ -166,13 +166,15 @@ impl TableDesc {
         found.min_by_key(|i| (i.columns.len(), i.is_internal, i.id))
     }
 
-    /// `true` if a dropped index must not stay for a foreign key. Its uniqueness, or its further columns and expressions,
-    /// would go on refusing rows and changes.
+    /// `true` if a dropped index must not stay for a foreign key. Its uniqueness, its collations, or its further columns
+    /// and expressions would go on refusing rows and changes.
     pub fn exceeds_finder(&self, id: IndexId) -> bool {
         let Some(index) = self.index(id) else { return false };
         let served = self.indexed_keys().filter(|key| begins_with(index, &key.columns));
         let needed = served.map(|key| key.columns.len()).max();
-        index.unique || needed.is_some_and(|needed| index.columns.len() + index.storing.len() > needed)
+        let names_collation = index.columns.iter().any(|part| part.collation.is_some_and(|c| c.is_named));
+        let size = index.columns.len() + index.storing.len();
+        index.unique || needed.is_some_and(|needed| names_collation || size > needed)
     }
 
     /// The unique index of just these columns, which a foreign key can refer to.
