@@ -20,7 +20,7 @@ impl Cluster {
             let from = self.lost_member(shard)?;
             let is_too_many = is_one_too_many(shard, from);
             let kind = shard.kind(from)?;
-            let to = if is_too_many { None } else { self.destination(shard, Some(from), kind) };
+            let to = if is_too_many { None } else { self.replacement(shard, from, kind) };
             if to.is_none() && !is_too_many && kind == MemberKind::Witness {
                 return self.promote_copy(shard);
             }
@@ -28,6 +28,18 @@ impl Cluster {
             let served_region = !shard.votes(from) && shard.policy.names_regions();
             (to.is_some() || is_too_many || served_region).then(|| shard.leave(from, to, Why::Lost))
         })
+    }
+
+    /// The node that takes a lost member's place. A read-only replica that no policy asks for gets a voter's place only
+    /// if no other node is free.
+    fn replacement(&self, shard: &ShardView, from: NodeId, kind: MemberKind) -> Option<NodeId> {
+        let may_vote = |id: &NodeId| {
+            kind == MemberKind::Voter
+                && shard.policy.tolerates(self.region(*id))
+                && self.nodes.get(id).is_some_and(|node| self.is_fit(node, 0))
+        };
+        self.destination(shard, Some(from), kind)
+            .or_else(|| shard.of_kind(MemberKind::ReadOnly).find(may_vote))
     }
 
     /// The member that is to be replaced first: voters before the others.

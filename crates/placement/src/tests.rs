@@ -133,6 +133,13 @@ fn a_repair_goes_to_a_tight_disk_where_there_is_no_other() {
 }
 
 #[test]
+fn a_read_only_replica_replaces_a_lost_voter_where_no_node_is_free() {
+    let nodes = "node 1 a//m live 50\n node 2 a//n live 50\n node 3 a//o lost 50\n node 4 a//p live 50";
+    assert_eq!(next(&format!("{nodes}\n shard 1 1 1 2 3 4+")), "1: 3 -> 4, Lost");
+    assert_eq!(next(&format!("{nodes}\n node 5 a//q live 50\n shard 1 1 1 2 3 4+")), "1: 3 -> 5, Lost");
+}
+
+#[test]
 fn a_fourth_voter_that_is_lost_just_goes() {
     let nodes = "node 1 a/a/m live 50\n node 2 a/b/n live 50\n node 3 a/c/o live 50\n node 4 a/c/p lost 50\n node 5 a/d/q live 50";
     assert_eq!(next(&format!("{nodes}\n shard 1 1 1 2 3 4")), "1: 4 -> nowhere, Lost");
