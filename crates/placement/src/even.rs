@@ -19,6 +19,9 @@ const MORE_PER_CENT: u64 = 10;
 /// and so much more than the node that would take it: less is not worth a copy.
 const DIFFERENCE_MIN: u64 = 64 << 20;
 
+/// A smaller replica frees too little of a full disk to be worth a move.
+const FREED_MIN: u64 = 1 << 20;
+
 /// Receivers and replicas that are looked at for one giver, the emptiest and the largest first.
 const RECEIVERS: usize = 16;
 const REPLICAS: usize = 64;
@@ -44,8 +47,9 @@ impl Cluster {
     /// Moves a replica from a node that is nearly full, or has more than its share, to one of the emptiest.
     pub(crate) fn even_out(&self, now: Timestamp) -> Option<Move> {
         let relieve = |from: &NodeId| {
-            let mut areas = Scope::ALL.into_iter().map(|scope| self.areas.around(&self.nodes[from], scope));
-            areas.find_map(|area| self.give(*from, area, Why::Full, now))
+            let areas = Scope::ALL.map(|scope| self.areas.around(&self.nodes[from], scope));
+            let evening = areas.iter().find_map(|area| self.give(*from, area, Why::Full, now));
+            evening.or_else(|| areas.iter().find_map(|area| self.unload(*from, area, now)))
         };
         let level = |area: &Area| area.givers().find_map(|from| self.give(from, area, Why::Uneven, now));
         let mut areas = Scope::ALL.into_iter().flat_map(|scope| self.areas.with_scope(scope));
@@ -75,6 +79,17 @@ impl Cluster {
                 ))
             },
         )
+    }
+
+    /// Moves a replica off a full disk to a node with room to spare, even one that holds more: disks differ in size.
+    fn unload(&self, from: NodeId, area: &Area, now: Timestamp) -> Option<Move> {
+        let replicas = &self.nodes[&from].replicas[area.scope as usize];
+        let roomy = area.live.iter().map(|(_, to)| *to).filter(|to| self.is_roomy(&self.nodes[to], 0));
+        roomy.take(RECEIVERS).find_map(|to| {
+            let largest = replicas.range((FREED_MIN, GroupId::new(0))..).rev().take(REPLICAS);
+            let mut shards = largest.map(|(_, group)| &self.shards[group]);
+            Some(shards.find(|shard| self.may_go(shard, from, to, now))?.leave(from, Some(to), Why::Full))
+        })
     }
 
     pub(crate) fn may_go(&self, shard: &ShardView, from: NodeId, to: NodeId, now: Timestamp) -> bool {

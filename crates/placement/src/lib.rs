@@ -26,7 +26,8 @@
 //! - a shard without a living quorum is left alone: moving needs one.
 //!
 //! Evening out ends: a replica goes only to a node that stays the emptier one of the two, so each move makes the sum of the
-//! squares of what nodes hold smaller.
+//! squares of what nodes hold smaller. Only a nearly full disk gives to any node with room to spare, and it takes nothing
+//! that would fill it again.
 
 mod area;
 mod cluster;

@@ -314,6 +314,14 @@ fn a_disk_that_fills_up_is_relieved_before_nodes_are_made_even() {
 }
 
 #[test]
+fn a_full_disk_is_relieved_although_the_others_hold_more() {
+    let nodes = "node 1 a//m live 5\n node 2 a//n live 70\n node 3 a//o live 70\n node 4 a//p live 70";
+    let shards = "shard 1 1 1 2 3 \n shard 2 6 2 3 4";
+    assert_eq!(next(&format!("{nodes}\n{shards}")), "1: 1 -> 4, Full");
+    assert_eq!(next(&format!("{}\n{shards}", nodes.replace("p live 70", "p live 15"))), "nothing");
+}
+
+#[test]
 fn a_new_node_gets_its_share_and_no_more() {
     let mut text = String::new();
     (1..=4).for_each(|n| text += &format!("node {n} a//m{n} live 90\n"));
