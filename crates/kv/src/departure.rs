@@ -30,6 +30,7 @@ use crate::membership::{has_spare_vote, kind_of, refuse, votes};
 use crate::meta::ROOT_GROUP;
 use crate::planted::Planted;
 use crate::relocation::Ending;
+use crate::rescue::VOTERS;
 use crate::{annotations, nodes};
 
 /// A node counts as leaving for so long after the note was last renewed.
@@ -62,7 +63,7 @@ fn still_leaving(note: Option<Value>, now: Timestamp) -> BTreeMap<u32, u64> {
 #[derive(Clone, Copy)]
 enum Departure {
     To(NodeId),
-    /// No node can take it, and the shard is as safe without it.
+    /// No node can take it, and the shard does not need it.
     Dropped,
 }
 
@@ -228,6 +229,13 @@ impl ClusterAdmin {
         nodes.iter().filter(is_allowed).cloned().collect()
     }
 
+    /// Whether a shard keeps the usual voters without `node`, and no placement asks for more. Extra voters outlive the
+    /// placement that brought them, also in the system shard and in neighbouring tables.
+    fn can_do_without(&self, shard: &ShardDescriptor, node: NodeId) -> bool {
+        let staying = shard.replicas.iter().filter(|(at, kind)| *at != node && *kind == MemberKind::Voter);
+        staying.count() >= VOTERS && self.gateway.core.has_unnamed_votes(&shard.span, votes(shard))
+    }
+
     /// The leader and the size of each shard, as far as nodes report them.
     async fn leaders_and_sizes(&self) -> BTreeMap<GroupId, (NodeId, u64)> {
         let mut found = BTreeMap::new();
@@ -252,7 +260,9 @@ impl ClusterAdmin {
         for shard in &shards {
             let group = shard.group.get();
             let allowed = self.allowed_for(shard, &nodes);
-            if let Some(departure) = plan_departure(shard, node, &allowed, &loads) {
+            let planned = plan_departure(shard, node, &allowed, &loads)
+                .or_else(|| self.can_do_without(shard, node).then_some(Departure::Dropped));
+            if let Some(departure) = planned {
                 if let Departure::To(to) = departure {
                     *loads.entry(to).or_default() += 1;
                 }

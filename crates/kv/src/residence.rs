@@ -32,6 +32,9 @@ pub trait Residence: Send + Sync {
 
     /// Whether the super regions of a shard's keys allow a replica in a region.
     fn tolerates(&self, shard: &Span, region: &str) -> bool;
+
+    /// The most voting members that a placement asks for in a shard; zero if none names a number.
+    fn votes_named(&self, shard: &Span) -> usize;
 }
 
 impl Gateway {
@@ -85,6 +88,12 @@ impl Core {
     /// See [`Residence::tolerates`].
     pub(crate) fn tolerates(&self, shard: &Span, region: &str) -> bool {
         self.residence().is_none_or(|residence| residence.tolerates(shard, region))
+    }
+
+    /// Whether no placement needs all of a shard's `votes`. That is not known without a [`Residence`].
+    pub(crate) fn has_unnamed_votes(&self, shard: &Span, votes: usize) -> bool {
+        let residence = self.residence.get().and_then(Weak::upgrade);
+        residence.is_some_and(|residence| residence.votes_named(shard) < votes)
     }
 
     /// Names the shards of a commit by their first keys, where their written keys must stay at home. The records of

@@ -210,7 +210,7 @@ async fn a_restarted_node_is_made_the_leader_once_it_votes() {
     assert_eq!(fake.state.lock().leaders[&group(3)], node(3));
 }
 
-/// Keeps the keys of group 3 in the region `home`.
+/// Keeps the keys of group 3 in the region `home`, and wants five voters for them.
 struct AtHome;
 
 impl Residence for AtHome {
@@ -233,6 +233,26 @@ impl Residence for AtHome {
     fn tolerates(&self, shard: &Span, region: &str) -> bool {
         region == "home" || !shard.overlaps(&span("h", "p"))
     }
+
+    fn votes_named(&self, shard: &Span) -> usize {
+        if shard.overlaps(&span("h", "p")) { 5 } else { 0 }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_decommission_drops_a_fifth_voter_unless_a_placement_wants_it() {
+    let (fake, gateway, _, admin) = admin_of(5).await;
+    let residence: Arc<dyn Residence> = Arc::new(AtHome);
+    gateway.set_residence(Arc::downgrade(&residence));
+    for (shard, new) in [(2, 4), (2, 5), (3, 4), (3, 5)] {
+        admin.change_replica(shard, node(new), ReplicaChange::Add).await.unwrap();
+        admin.change_replica(shard, node(new), ReplicaChange::Promote).await.unwrap();
+    }
+    let refused = admin.move_some_away(node(5)).await.unwrap_err();
+    assert!(refused.to_string().contains("a replica of group 3 already"), "{refused}");
+    admin.change_replica(3, node(5), ReplicaChange::Remove).await.unwrap();
+    assert_eq!(admin.move_some_away(node(5)).await, Ok(0));
+    assert_eq!(members(&fake, 2), "1 2 3 4");
 }
 
 #[tokio::test(start_paused = true)]

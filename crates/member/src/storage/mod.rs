@@ -363,4 +363,15 @@ impl Residence for Storage {
     fn tolerates(&self, shard: &Span, region: &str) -> bool {
         self.read(|known| known.within(shard).all(|piece| piece.policy.tolerates(region)))
     }
+
+    fn votes_named(&self, shard: &Span) -> usize {
+        // Before this gate there are no pieces that could tell.
+        if !self.means.catalog.latest().has(Gate::Regions4) {
+            return usize::MAX;
+        }
+        self.read(|known| {
+            let named = known.within(shard).filter_map(|piece| piece.policy.votes);
+            named.map(|votes| votes.voters + votes.witnesses).max().unwrap_or(0)
+        })
+    }
 }
