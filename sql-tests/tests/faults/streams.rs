@@ -284,9 +284,10 @@ async fn follow_t(name: &str, tables: &str, setup: &str, changes: &[&str]) {
     }
     source.batch_execute(setup).await.unwrap();
     let target = format!("host=127.0.0.1 port={} user=root dbname=defaultdb", cluster.pg_port(2));
-    copy.batch_execute(&format!("CREATE SUBSCRIPTION s CONNECTION '{target}' PUBLICATION a, b"))
-        .await
-        .unwrap();
+    let subscribe = format!(
+        "CREATE SUBSCRIPTION s CONNECTION '{target}' PUBLICATION a, b WITH (disable_on_error = true)"
+    );
+    copy.batch_execute(&subscribe).await.unwrap();
     let all = "SELECT string_agg(t::text, ' ' ORDER BY t::text) FROM t";
     for change in ["SELECT 1"].iter().chain(changes) {
         source.batch_execute(change).await.unwrap();
@@ -304,6 +305,17 @@ async fn a_partition_that_is_also_published_through_its_root_is_copied_once() {
     let setup = "INSERT INTO t VALUES (1); CREATE PUBLICATION a FOR TABLE part;
                  CREATE PUBLICATION b FOR TABLE t WITH (publish_via_partition_root = true)";
     follow_t("copied-once", tables, setup, &["INSERT INTO t VALUES (2)"]).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_conflict_disables_no_subscription() {
+    let tables = "CREATE TABLE t (id int PRIMARY KEY); CREATE SEQUENCE calls;
+                  CREATE FUNCTION once() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN
+                      IF nextval('public.calls') = 1 THEN RAISE serialization_failure; END IF; RETURN NEW; END $$;
+                  CREATE TRIGGER once BEFORE UPDATE ON t FOR EACH ROW EXECUTE FUNCTION once();
+                  ALTER TABLE t ENABLE REPLICA TRIGGER once";
+    let setup = "INSERT INTO t VALUES (1); CREATE PUBLICATION a FOR TABLE t; CREATE PUBLICATION b";
+    follow_t("conflict", tables, setup, &["UPDATE t SET id = 2"]).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -98,7 +98,9 @@ async fn keep_following(
         && store.renew(&subscription, token, None).await.is_err_and(|e| e.state == SqlState::OBJECT_IN_USE);
     let error = ended.filter(|_| !is_superseded && owner() == first_owner).map(|e| {
         tracing::warn!(error = %e, subscription = subscription.name, "a subscription can't be followed");
-        (e.to_string(), is_of_changes)
+        // A conflict, an unknown outcome or a shard without a leader says nothing about the change.
+        let is_passing = e.state.class() == "40" || e.state == SqlState::CANNOT_CONNECT_NOW;
+        (e.to_string(), is_of_changes && !is_passing)
     });
     if error.is_some() {
         tokio::time::sleep(REST).await;
