@@ -319,6 +319,16 @@ async fn a_conflict_disables_no_subscription() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_published_generated_column_is_copied() {
+    let setup =
+        "DROP TABLE t; CREATE TABLE t (id int PRIMARY KEY, g int GENERATED ALWAYS AS (2 * id) STORED);
+                 INSERT INTO t VALUES (1); CREATE PUBLICATION b;
+                 CREATE PUBLICATION a FOR TABLE t WITH (publish_generated_columns = stored)";
+    follow_t("generated", "CREATE TABLE t (id int PRIMARY KEY, g int)", setup, &["INSERT INTO t VALUES (2)"])
+        .await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn updates_arrive_in_an_order_that_keeps_exclusion_constraints() {
     let tables = "CREATE TABLE t (id int PRIMARY KEY, r int4range, s int4range,
                                   EXCLUDE USING gist (r WITH &&), EXCLUDE USING gist (s WITH -|-))";

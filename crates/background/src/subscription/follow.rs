@@ -6,7 +6,7 @@ use meridian_catalog::{FOLLOW_LEASE, Followed, Regions, Subscription, quote_iden
 use meridian_datum::{Result, SqlError, SqlState};
 use meridian_exec::Subscriptions;
 use meridian_kv_api::Kv;
-use meridian_publisher::{Connection, Streamed, Target, commit_time, decode};
+use meridian_publisher::{Connection, PublisherError, Streamed, Target, commit_time, decode};
 use meridian_session::subscriptions::rights::target_of;
 use meridian_session::subscriptions::{publisher_error, quoted_list};
 use meridian_session::{LoginBehind, OnBehalf, Origin, SearchPath, SessionFactory};
@@ -15,7 +15,7 @@ use tokio::time::MissedTickBehavior;
 
 use super::apply::{Applier, OpenCopy};
 use super::confirm::Confirmed;
-use super::identity::{confirmed_place, identify, start_error};
+use super::identity::{confirmed_place, identify, start_error, value};
 use super::import;
 use super::lag::Lag;
 use super::regions::{ask_for_regions, select_list};
@@ -173,7 +173,7 @@ async fn run(
     (target, is_of_changes): (&Target, &mut bool),
 ) -> Result<()> {
     for (at, table) in applier.uncopied() {
-        let mut publisher = connect(target, applier, store).await?;
+        let mut publisher = connect_for_copy(target, applier, store).await?;
         let regions = applier.regions_of(&table);
         let copy = open_copy(&mut publisher, subscription, (&table.schema, &table.name), at, regions).await?;
         *is_of_changes = true;
@@ -245,9 +245,43 @@ async fn run(
     }
 }
 
-/// Opens a replication connection. Each may reach another server, so each is checked.
+/// Opens a replication connection.
 async fn connect(target: &Target, applier: &mut Applier, store: &Subscriptions) -> Result<Connection> {
-    let mut publisher = Connection::open(target, true).await.map_err(publisher_error)?;
+    let publisher = Connection::open(target, true).await.map_err(publisher_error)?;
+    checked(publisher, applier, store).await
+}
+
+/// The same under version 18, if the publisher is a Meridian cluster. It may send generated columns under version 15
+/// too, but its catalogs then do not say which.
+async fn connect_for_copy(
+    target: &Target,
+    applier: &mut Applier,
+    store: &Subscriptions,
+) -> Result<Connection> {
+    let mut publisher = connect(target, applier, store).await?;
+    let version =
+        value(&mut publisher, "SELECT pg_catalog.current_setting('postgres_version', true)").await?;
+    if version.as_deref() != Some("15") {
+        return Ok(publisher);
+    }
+    let options = format!("{} -c postgres_version=18", target.options.as_deref().unwrap_or_default());
+    let newer = Target { options: Some(options), ..target.clone() };
+    match Connection::open(&newer, true).await {
+        Ok(other) => checked(other, applier, store).await,
+        // Before the end of its upgrade, a cluster has neither that version nor such publications.
+        Err(PublisherError::Server { state, .. }) if state == SqlState::FEATURE_NOT_SUPPORTED.code() => {
+            Ok(publisher)
+        }
+        Err(error) => Err(publisher_error(error)),
+    }
+}
+
+/// Each connection may reach another server, so each is checked.
+async fn checked(
+    mut publisher: Connection,
+    applier: &mut Applier,
+    store: &Subscriptions,
+) -> Result<Connection> {
     applier.check_publisher(identify(&mut publisher).await?, store).await?;
     applier.check_log(&mut publisher, store).await?;
     Ok(publisher)

@@ -31,7 +31,8 @@ pub(super) fn start_error(error: PublisherError) -> SqlError {
     }
 }
 
-async fn value(publisher: &mut Connection, sql: &str) -> Result<Option<String>> {
+/// The first value of a query's answer.
+pub(super) async fn value(publisher: &mut Connection, sql: &str) -> Result<Option<String>> {
     let rows = publisher.query(sql).await.map_err(publisher_error)?;
     Ok(rows.into_iter().next().and_then(|row| row.into_iter().next().flatten()))
 }
