@@ -139,7 +139,7 @@ fn equals(name: &str, ty: Option<&DataType>, parameter: usize) -> String {
     };
     match ty {
         // Such a type has no `=`, or one that compares areas or numbers of points.
-        Some(ty) if !ty.is_comparable() && ty.user_type().is_none() => {
+        Some(ty) if (!ty.is_comparable() || ty.pg_name() == "refcursor") && ty.user_type().is_none() => {
             // The column gives the parameter its type, since the session's path has no extension's types.
             format!("{name}::text = coalesce(${parameter}, {name})::text")
         }

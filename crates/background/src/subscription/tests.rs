@@ -266,6 +266,7 @@ async fn an_old_value_is_read_as_its_column_reads_it() {
         ("regconfig", "english", "simple"),
         ("int2vector", "1 2", "1 3"),
         ("lquery", "a.*", "b.*"),
+        ("refcursor", "a", "b"),
         ("varchar(3)", "ab   ", "ab  x"),
     ] {
         let create = format!("CREATE TABLE t (n int, v {ty})");
