@@ -51,8 +51,13 @@ impl<'a> Constraints<'a> {
             }
             Err(error) => (Vec::new(), Some(error)),
         };
+        // An imported row may be older than a NOT NULL constraint that is NOT VALID.
+        let is_enforced = |at: usize| {
+            let column = &self.table.columns[at];
+            !column.nullable || column.refuses_null || !ctx.stmt.session.profile().imports_rows
+        };
         for (at, row) in rows.iter().enumerate() {
-            if let Some(&column) = self.not_null.iter().find(|&&c| row[c].is_null()) {
+            if let Some(&column) = self.not_null.iter().find(|&&c| row[c].is_null() && is_enforced(c)) {
                 let row = self.to_show(ctx.stmt, row).await.map_err(|e| (at, e))?;
                 return Err((at, not_null_violation(ctx.stmt, self.table, column, &row)));
             }
