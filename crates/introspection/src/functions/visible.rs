@@ -192,7 +192,12 @@ pub(super) fn evaluate(function: CatalogFunction, args: &[Datum], scope: Scope<'
                 None if own == Some(meridian_datum::commit_timestamp::OID) => Datum::Bool(false),
                 None => match DataType::from_oid(oid, -1).and_then(|ty| extension_of_type(&ty)) {
                     Some(extension) => Datum::Bool(schema_off_path(extension, scope).is_none()),
-                    None => exists(type_name(oid).is_some()),
+                    None => type_name(oid)
+                        .map(|name| {
+                            !name.starts_with("information_schema.")
+                                || search_schemas(scope).iter().any(|schema| schema == "information_schema")
+                        })
+                        .into(),
                 },
             }
         }
