@@ -368,6 +368,9 @@ impl Names<'_> {
         if self.version.is_18() && (has_later || found.is_empty()) {
             found.extend(later.iter().map(|p| (p.oid, p.args.clone())));
         }
+        // One with the types of an earlier one is hidden by it.
+        let mut seen = std::collections::HashSet::new();
+        found.retain(|(_, args)| seen.insert(args.clone()));
         Ok(found)
     }
 
