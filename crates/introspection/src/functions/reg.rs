@@ -305,6 +305,11 @@ impl Names<'_> {
                 Err(_) => Err(SqlError::literal_out_of_range(text, "oid")),
             };
         }
+        if *to == DataType::RegType
+            && let Some(array) = with_brackets(text)
+        {
+            return self.parse(&array, to);
+        }
         self.check_schema(text)?;
         if let Some(kind) = SearchKind::of_type(to) {
             return self.search_object(kind, text);
@@ -583,6 +588,13 @@ fn listed_type(text: &str) -> Option<u32> {
     oid.or_else(|| Some(built_in::listed_row_type(&schema, &name, PostgresVersion::V15, base != text)?.oid()))
 }
 
+/// `integer[]` for `integer ARRAY` or `integer ARRAY[3]`.
+fn with_brackets(text: &str) -> Option<String> {
+    let bounded = text.strip_suffix(']').and_then(|rest| rest.rsplit_once('['));
+    let (name, word) = bounded.map_or(text, |(words, _)| words).trim_end().rsplit_once(' ')?;
+    word.eq_ignore_ascii_case("array").then(|| format!("{}[]", name.trim_end()))
+}
+
 /// The built-in type of a name with modifiers and brackets: `numeric(10,2)[]`, `pg_catalog.int4`.
 fn parse_type(text: &str) -> Result<Option<DataType>> {
     let mut base = text.trim();
@@ -618,11 +630,15 @@ fn parse_type(text: &str) -> Result<Option<DataType>> {
         }
         other => other,
     };
+    // In quotation marks a key word such as `integer` is a name like any other.
+    let listed = |name: &str| DataType::from_name(name).filter(|ty| ty.pg_name() == name);
+    let quoted = base.strip_suffix(')').and_then(|rest| rest.rsplit_once('('));
+    let quoted = quoted.map(|(name, _)| name.trim_end()).filter(|name| name.ends_with('"'));
     let found = match DataType::from_name(name) {
         Some(t) => Some(t),
-        None => match split_name(base)?.as_slice() {
-            [name] => DataType::from_name(name),
-            [schema, name] if schema == "pg_catalog" => DataType::from_name(name),
+        None => match split_name(quoted.unwrap_or(base))?.as_slice() {
+            [name] => listed(name),
+            [schema, name] if schema == "pg_catalog" => listed(name),
             _ => None,
         },
     };
