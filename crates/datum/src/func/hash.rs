@@ -10,6 +10,7 @@ use crate::error::{Result, SqlError};
 use crate::format::char_to_byte;
 use crate::jsonb::{Kind, Node};
 use crate::partition_hash::{has_partition_hash, seeded_bytes, seeded_hash};
+use crate::plain::collated::is_key;
 use crate::plain::signature::{ACLITEM, CID, CIDR, INET, LSN, MACADDR, MACADDR8, TID, TIMETZ, XID, XID8};
 use crate::plain::{element_of, flagged_bounds, range_in};
 use crate::types::{DataType, TypeCategory};
@@ -21,6 +22,7 @@ fn hash(value: &Datum, ty: &DataType, seed: u64) -> Result<u64> {
         seeded_hash(&Datum::Int(bytes.iter().fold(sign, |v, byte| v << 8 | i64::from(*byte))), seed)
     };
     Ok(match value {
+        Datum::Plain(key) if is_key(&key.data_type()) => seeded_hash(value, seed),
         Datum::Array(oids) if *ty == DataType::OidVector => {
             let bytes = oids.elements().iter().flat_map(|oid| (int(oid) as u32).to_le_bytes());
             seeded_bytes(&bytes.collect::<Vec<_>>(), seed)

@@ -123,6 +123,11 @@ impl Binder<'_> {
         if let Some(call) = self.collated_comparison(&function, &args)? {
             return Ok(call);
         }
+        if let Some(keying) = self.keying_of_hash(name, &args)? {
+            args[0] = keying.of(&args[0]);
+            let arg_types = args.iter().map(Expr::ty).collect();
+            return Ok(self.folded(ResolvedFunction { arg_types, ..function }, args));
+        }
         let keying = match args.as_slice() {
             [array, ..] if name == "array_sort" => self.keying(&self.shape(array)?, Need::Order)?,
             [first, second, ..] => self.keying_of_call(name, [first, second])?,
@@ -191,6 +196,18 @@ impl Binder<'_> {
             return Ok(Some(chosen));
         }
         self.labelled(collated::text(chosen, function.result_type.clone()), derived).map(Some)
+    }
+
+    /// How a hash function makes a key of its value, so that equal texts have one hash. Nodes of version 5 hash the bytes.
+    fn keying_of_hash(&self, name: &str, args: &[Expr]) -> Result<Option<Keying>> {
+        let plain = name.trim_end_matches("extended").trim_end_matches('_');
+        let is_hash = matches!(plain, "hashtext" | "hashbpchar" | "hash_array" | "hash_record");
+        let Some(value) = args.first().filter(|_| is_hash && self.ctx.snapshot.has(Gate::Sql6)) else {
+            return Ok(None);
+        };
+        // A row that carries its collations gets a key even if none of them matters, and would lose its fields' types.
+        let keying = self.keying(&self.shape(value)?, Need::Equality)?;
+        Ok(keying.filter(|keying| !matches!(keying, Keying::Own { .. })))
     }
 
     /// A call that may match parts of texts.
