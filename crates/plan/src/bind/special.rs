@@ -230,7 +230,14 @@ impl Binder<'_> {
         }
         if is_hstore(&array.ty()) {
             let key = self.hstore_key(chain, position(root), cx)?;
-            return self.operator("->", array, key, position(root));
+            // Unlike the operand of `->`, a subscript gives the result no collation. On nodes of version 5 it does.
+            let drops_key = self.has_collations() && self.ctx.snapshot.has(meridian_types::Gate::Sql6);
+            let derived = drops_key.then(|| self.derive(&array)).transpose()?;
+            let value = self.operator("->", array, key, position(root))?;
+            return match derived {
+                Some(derived) => self.labelled(value, derived),
+                None => Ok(value),
+            };
         }
         let is_slice =
             |a: &ast::AccessExpr| matches!(a, ast::AccessExpr::Subscript(ast::Subscript::Slice { .. }));

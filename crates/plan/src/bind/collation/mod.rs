@@ -454,6 +454,22 @@ impl Binder<'_> {
         }
     }
 
+    /// Gives the result of a JSON query the collation of its PASSING clause, or else that of its type. Nodes of version 5
+    /// ignore the clause.
+    pub(super) fn collated_by_passing(
+        &mut self,
+        value: Expr,
+        ty: &DataType,
+        passed: &[Expr],
+    ) -> Result<Expr> {
+        let may_differ =
+            is_collatable(ty) && self.has_collations() && self.ctx.snapshot.has(meridian_types::Gate::Sql6);
+        match if may_differ { self.common_collation(passed)? } else { USUAL } {
+            USUAL => self.collated_as(value, ty),
+            derived => self.labelled(value, derived),
+        }
+    }
+
     /// Gives an inlined function's body the collation that a call has: that of its result type or of its arguments.
     pub(super) fn collated_result(&mut self, body: Expr, ty: &DataType, args: &[Expr]) -> Result<Expr> {
         if !is_collatable(ty) || !self.has_collations() || self.ctx.snapshot.type_collation(ty) != DEFAULT {

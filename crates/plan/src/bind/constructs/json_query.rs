@@ -99,10 +99,12 @@ fn has_status(status: &Expr, wanted: Status) -> Expr {
 }
 
 impl Binder<'_> {
+    /// `written` gets the values of the PASSING clause with their own types.
     pub(super) fn json_path_call(
         &mut self,
         construct: Construct,
         phrase: &Phrase<'_>,
+        written: &mut Vec<Expr>,
         cx: &mut Cx<'_, '_>,
     ) -> Result<Returned> {
         let [document, path] = operands(phrase)?;
@@ -122,7 +124,7 @@ impl Binder<'_> {
             return Err(mismatch(message, at));
         }
         let path = self.coerce(path, &DataType::JsonPath, CastContext::Explicit, at)?;
-        let variables = self.passed(phrase, cx)?;
+        let variables = self.passed(phrase, written, cx)?;
         let types: Vec<(String, DataType)> =
             variables.iter().map(|(name, value)| (name.clone(), value.ty())).collect();
         let is_stable = match path.as_const().and_then(Datum::as_str) {
@@ -154,11 +156,18 @@ impl Binder<'_> {
     }
 
     /// The variables of a PASSING clause. Dates and times stay as they are, and other values become `jsonb`.
-    pub(super) fn passed(&mut self, phrase: &Phrase<'_>, cx: &mut Cx<'_, '_>) -> Result<Vec<(String, Expr)>> {
+    /// `written` gets the values before that.
+    pub(super) fn passed(
+        &mut self,
+        phrase: &Phrase<'_>,
+        written: &mut Vec<Expr>,
+        cx: &mut Cx<'_, '_>,
+    ) -> Result<Vec<(String, Expr)>> {
         let mut variables = Vec::new();
         for passing in phrase.all("passing") {
             let [operand] = operands(&passing)?;
             let mut value = self.typed_expr(operand, cx)?;
+            written.push(value.clone());
             if value.ty() != DataType::Jsonb && value.ty().category() != TypeCategory::DateTime {
                 let json = self.json_operand(value, passing.at)?;
                 value = self.coerce(json, &DataType::Jsonb, CastContext::Explicit, passing.at)?;

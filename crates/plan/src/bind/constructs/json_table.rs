@@ -77,7 +77,7 @@ impl Binder<'_> {
         let document = self.json_document(document, cx)?;
         let level = Expr::Const(self.table_level(&root, parts, cx)?.datum(), DataType::Record);
         let mut args = vec![level, Expr::bool(table.word_of("error") == "ERROR"), document];
-        for (name, value) in self.passed(table, cx)? {
+        for (name, value) in self.passed(table, &mut Vec::new(), cx)? {
             args.extend([text(&name), value]);
         }
         Ok((&sql_json::TABLE_ROWS, args))

@@ -107,6 +107,7 @@ impl Binder<'_> {
             let word = if f.filter.is_some() { "FILTER" } else { "OVER" };
             return Err(syntax_error(format!("syntax error at or near \"{word}\""), phrase.at));
         }
+        let mut passed = Vec::new();
         let (value, declared) = match construct {
             C::Formatted => (self.formatted(&phrase, cx)?, None),
             C::Json => (self.json_parse(&phrase, cx)?, None),
@@ -114,13 +115,15 @@ impl Binder<'_> {
             C::JsonSerialize => self.json_serialize(&phrase, cx)?,
             C::JsonObject | C::JsonArray => self.json_container(construct, &phrase, cx)?,
             C::JsonObjectAgg | C::JsonArrayAgg => self.json_aggregate(construct, f, &phrase, cx)?,
-            C::JsonExists | C::JsonValue | C::JsonQuery => self.json_path_call(construct, &phrase, cx)?,
+            C::JsonExists | C::JsonValue | C::JsonQuery => {
+                self.json_path_call(construct, &phrase, &mut passed, cx)?
+            }
             _ => self.xml_construct(construct, &phrase, cx)?,
         };
         self.chose(|| Choice::Construct);
         let declared = declared.unwrap_or_else(|| value.ty());
         self.declare_result(&declared);
-        self.collated_as(value, &declared).map(Some)
+        self.collated_by_passing(value, &declared, &passed).at(phrase.at).map(Some)
     }
 
     /// A call of a function that takes its arguments as they are.
