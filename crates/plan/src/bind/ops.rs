@@ -130,9 +130,10 @@ impl Binder<'_> {
         if symbol == "#=" {
             return self.populated(&l, r, at);
         }
+        let compare = |b: &mut Self| b.compare_written(&symbol, (left, l), (right, r), at);
         let compared = match schema.as_deref() {
-            Some("pg_catalog") => self.among_built_ins(|b| b.compare(&symbol, l, r, at))?,
-            _ => self.compare(&symbol, l, r, at)?,
+            Some("pg_catalog") => self.among_built_ins(compare)?,
+            _ => compare(self)?,
         };
         self.with_key_of_ctid(compared, at)
     }
@@ -242,6 +243,22 @@ impl Binder<'_> {
                 self.operator(symbol, l, r, at)
             }
         }
+    }
+
+    /// The same for operands with their syntax. A cast to `record` makes a value of a row constructor, except on nodes of
+    /// version 5.
+    fn compare_written(
+        &mut self,
+        symbol: &str,
+        (left, l): (&ast::Expr, Expr),
+        (right, r): (&ast::Expr, Expr),
+        at: u32,
+    ) -> Result<Expr> {
+        let has_cast = [left, right].into_iter().any(|e| matches!(strip_nested(e), ast::Expr::Cast { .. }));
+        if has_cast && self.ctx.snapshot.has(meridian_types::Gate::Sql6) {
+            return self.compare_fields(symbol, l, r, at);
+        }
+        self.compare(symbol, l, r, at)
     }
 
     fn compare_rows(&mut self, symbol: &str, a: Vec<Expr>, b: Vec<Expr>, at: u32) -> Result<Expr> {
@@ -541,10 +558,13 @@ impl Binder<'_> {
         }
         let value = self.expr(e, cx)?;
         let ty = value.ty();
-        let low = self.compared_with(low, &ty, cx)?;
-        let high = self.compared_with(high, &ty, cx)?;
+        let low = (low, self.compared_with(low, &ty, cx)?);
+        let high = (high, self.compared_with(high, &ty, cx)?);
         let (a, b) = if negated { ("<", ">") } else { (">=", "<=") };
-        let parts = vec![self.compare(a, value.clone(), low, at)?, self.compare(b, value, high, at)?];
+        let parts = vec![
+            self.compare_written(a, (e, value.clone()), low, at)?,
+            self.compare_written(b, (e, value), high, at)?,
+        ];
         Ok(if negated { disjunction(parts) } else { conjunction(parts) })
     }
 
@@ -561,11 +581,11 @@ impl Binder<'_> {
         self.nesting.enter_symmetric().at(at)?;
         let operands = [e, low, high].map(|o| self.expr(o, cx));
         self.nesting.leave_symmetric();
-        let [value, low, high] = operands;
-        let (value, low, high) = (value?, low?, high?);
-        let mut within = |a: &Expr, b: &Expr| -> Result<Expr> {
-            let low = self.compare(">=", value.clone(), a.clone(), at)?;
-            let high = self.compare("<=", value.clone(), b.clone(), at)?;
+        let [value, from, to] = operands;
+        let (value, low, high) = ((e, value?), (low, from?), (high, to?));
+        let mut within = |a: &(&ast::Expr, Expr), b: &(&ast::Expr, Expr)| -> Result<Expr> {
+            let low = self.compare_written(">=", value.clone(), a.clone(), at)?;
+            let high = self.compare_written("<=", value.clone(), b.clone(), at)?;
             Ok(conjunction(vec![low, high]))
         };
         let found = disjunction(vec![within(&low, &high)?, within(&high, &low)?]);

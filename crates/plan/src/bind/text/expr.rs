@@ -190,7 +190,7 @@ impl<'q> Writer<'_, 'q> {
                 {
                     return self.subquery_of(left, (&symbol, ""), query);
                 }
-                return self.operator(&symbol, left, right);
+                return self.written_operator(&symbol, left, right);
             }
             A::UnaryOp { op: UnaryOperator::Not, expr } => {
                 Node::Not(Box::new(self.coerced(expr, &DataType::Bool)?))

@@ -5,7 +5,7 @@ use sqlparser::ast::{self, BinaryOperator};
 
 use super::Writer;
 use super::expr::row_items;
-use super::node::Node;
+use super::node::{By, Node};
 use crate::bind::expr::strip_nested;
 use crate::bind::extension::stored_operator;
 use crate::bind::ops::{operator_symbol, type_of_list};
@@ -88,11 +88,34 @@ impl<'q> Writer<'_, 'q> {
         self.operands(symbol, left, right).map(|(symbol, args)| binary(&symbol, args))
     }
 
+    /// The same where a cast to `record` makes a value of a row constructor, and so must stay.
+    pub(super) fn written_operator(
+        &mut self,
+        symbol: &str,
+        left: &'q ast::Expr,
+        right: &'q ast::Expr,
+    ) -> Result<Node<'q>> {
+        let mut node = self.operator(symbol, left, right)?;
+        if let Node::Operator { args, .. } = &mut node
+            && [left, right].into_iter().all(|e| self.ty(e) == DataType::Record)
+            && self.ctx.snapshot.has(meridian_types::Gate::Sql6)
+        {
+            let with_cast = |(arg, e): (Node<'q>, &ast::Expr)| match strip_nested(e) {
+                ast::Expr::Cast { .. } => {
+                    Node::Cast { input: Box::new(arg), to: DataType::Record, implicit: false, by: By::Text }
+                }
+                _ => arg,
+            };
+            *args = std::mem::take(args).into_iter().zip([left, right]).map(with_cast).collect();
+        }
+        Ok(node)
+    }
+
     fn compare_rows(&mut self, symbol: &str, a: &[&'q ast::Expr], b: &[&'q ast::Expr]) -> Result<Node<'q>> {
         // A pair of rows means something else once it stands alone.
         let is_nested = a.iter().zip(b).any(|(x, y)| row_items(x).is_some() && row_items(y).is_some());
         if matches!(symbol, "=" | "<>") && !is_nested {
-            let pairs = a.iter().zip(b).map(|(x, y)| self.operator(symbol, x, y));
+            let pairs = a.iter().zip(b).map(|(x, y)| self.written_operator(symbol, x, y));
             return Ok(joined(pairs.collect::<Result<_>>()?, symbol == "="));
         }
         // As in PostgreSQL, the operator of the first fields stands for all.
@@ -228,11 +251,14 @@ impl<'q> Writer<'_, 'q> {
             if negated && self.choices.has_operator() {
                 return Ok(Node::Not(Box::new(self.between(e, false, low, high)?)));
             }
-            let one = vec![self.operator(above, e, value)?, self.operator(below, e, high)?];
-            let other = vec![self.operator(above, e, high)?, self.operator(below, e, value)?];
+            let one = vec![self.written_operator(above, e, value)?, self.written_operator(below, e, high)?];
+            let other = vec![self.written_operator(above, e, high)?, self.written_operator(below, e, value)?];
             return Ok(joined(vec![joined(one, !negated), joined(other, !negated)], negated));
         }
-        Ok(joined(vec![self.operator(above, e, low)?, self.operator(below, e, high)?], !negated))
+        Ok(joined(
+            vec![self.written_operator(above, e, low)?, self.written_operator(below, e, high)?],
+            !negated,
+        ))
     }
 
     /// `value symbol function(pattern, escape)`, which LIKE ... ESCAPE and SIMILAR TO stand for.
