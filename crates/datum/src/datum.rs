@@ -141,6 +141,16 @@ impl Datum {
         }
     }
 
+    /// `true` if a label of the extension `ltree` has a hyphen, also among the value's elements or fields.
+    pub fn has_hyphenated_label(&self) -> bool {
+        match self {
+            Datum::Plain(value) => crate::plain::ltree::has_hyphen(value),
+            Datum::Array(array) => array.elements().iter().any(Datum::has_hyphenated_label),
+            Datum::Record(fields) => fields.iter().any(Datum::has_hyphenated_label),
+            _ => false,
+        }
+    }
+
     /// Bytes on the heap that the value holds beyond its own size; for memory limits.
     pub fn heap_size(&self) -> usize {
         match self {

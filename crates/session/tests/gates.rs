@@ -190,3 +190,16 @@ async fn row_security_beside_other_actions_waits_for_version_6() {
         assert!(out.starts_with(answer), "{out}");
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_stored_hyphen_in_a_path_waits_for_version_6() {
+    use meridian_types::Gate;
+    for (gate, answer) in [(Gate::Sql5, "ERROR 0A000"), (Gate::Sql6, "INSERT")] {
+        let world = World::at(gate).await;
+        let mut session = world.session().await;
+        run_block(&mut session, "CREATE EXTENSION ltree").await;
+        run_block(&mut session, "CREATE TABLE t (paths ltree[])").await;
+        let out = run_block(&mut session, "INSERT INTO t VALUES ('{a-b}')").await;
+        assert!(out.starts_with(answer), "{out}");
+    }
+}

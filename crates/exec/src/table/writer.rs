@@ -63,6 +63,8 @@ pub struct IndexWriter {
     makes_pieces: bool,
     /// `true` while older nodes may read the rows, which would take an infinite interval for a finite one.
     refuses_infinity: bool,
+    /// The same for hyphens in an `ltree`, which they would show as slashes.
+    refuses_hyphens: bool,
     /// The value's columns, sorted by id. A unique entry whose key omits the suffix uses `value_with_suffix` instead.
     value: Vec<ValuePart>,
     value_with_suffix: Vec<ValuePart>,
@@ -128,6 +130,7 @@ impl IndexWriter {
             is_primary,
             makes_pieces: catalog.has(Gate::Catalog3),
             refuses_infinity: !catalog.has(Gate::Sql4),
+            refuses_hyphens: !catalog.has(Gate::Sql6),
             value,
             value_with_suffix,
             stored: Stored::of(catalog, table, index)?,
@@ -281,7 +284,11 @@ impl IndexWriter {
         if self.refuses_infinity && row.iter().any(Datum::has_infinite_interval) {
             return Err(meridian_plan::during_upgrade("storing an infinite interval"));
         }
-        self.stored.full(row).map_err(|e| self.refusal(e))
+        let full = self.stored.full(row).map_err(|e| self.refusal(e))?;
+        if self.refuses_hyphens && full.iter().any(Datum::has_hyphenated_label) {
+            return Err(meridian_plan::until(Gate::Sql6, "storing a hyphen in a label of ltree"));
+        }
+        Ok(full)
     }
 
     /// `true` if uniqueness applies to the row, so that its key needs no suffix: the index is unique, and either it is

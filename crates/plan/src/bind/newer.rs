@@ -101,7 +101,8 @@ pub fn during_upgrade(what: &str) -> SqlError {
     until(Gate::Sql4, what)
 }
 
-fn until(gate: Gate, what: &str) -> SqlError {
+/// 0A000 for a feature that waits for a gate.
+pub fn until(gate: Gate, what: &str) -> SqlError {
     let hint = format!("Upgrade all nodes, then run SET CLUSTER SETTING version = {}.", gate.version());
     SqlError::unsupported(format!("{what} during an upgrade")).with_hint(hint)
 }

@@ -1,13 +1,14 @@
 //! The extension `ltree`: paths of labels, and two kinds of queries over them.
 //!
-//! A path is stored as its text. The dot is below every character of a label, so the bytes have the order of the type.
+//! Values are stored as their text, with slashes for hyphens. The dot is then below every character of a label, so the
+//! bytes of paths have the order of the type. All functions here work on that form.
 
 mod pattern;
 
 pub(crate) use pattern::Pattern;
 
 use super::formula::Formula;
-use super::textual::{present, received, text_of, textual};
+use super::textual::{present, received, sent, stored_text, text_of, textual};
 use super::{PlainType, comparisons, plain};
 use crate::characters::to_lower;
 use crate::datum::Datum;
@@ -21,21 +22,21 @@ const LEVELS_MAX: usize = 65_535;
 const LABEL_CHARS_MAX: usize = 255;
 
 pub(super) static LTREE: PlainType = PlainType {
-    read: |_, text| read_path(text),
-    receive: |wire| read_path(&received(wire)?),
-    ..textual(16_231, "ltree", "_ltree")
+    read: |_, text| read_path(&swapped(text)),
+    receive: |wire| read_path(&swapped(&received(wire)?)),
+    ..with_labels(16_231, "ltree", "_ltree")
 };
 
 pub(super) static LQUERY: PlainType = PlainType {
-    read: |_, text| Ok(Pattern::read(text)?.text().into()),
-    receive: |wire| Ok(Pattern::read(&received(wire)?)?.text().into()),
-    ..textual(16_233, "lquery", "_lquery")
+    read: |_, text| Ok(Pattern::read(&swapped(text))?.text().into()),
+    receive: |wire| Ok(Pattern::read(&swapped(&received(wire)?))?.text().into()),
+    ..with_labels(16_233, "lquery", "_lquery")
 };
 
 pub(super) static LTXTQUERY: PlainType = PlainType {
-    read: |_, text| read_formula(text),
-    receive: |wire| read_formula(&received(wire)?),
-    ..textual(16_235, "ltxtquery", "_ltxtquery")
+    read: |_, text| read_formula(&swapped(text)),
+    receive: |wire| read_formula(&swapped(&received(wire)?)),
+    ..with_labels(16_235, "ltxtquery", "_ltxtquery")
 };
 
 const L: Ty = Ty::Plain(&LTREE);
@@ -44,12 +45,39 @@ const Q: Ty = Ty::Plain(&LQUERY);
 const QS: Ty = Ty::PlainArray(&LQUERY);
 const X: Ty = Ty::Plain(&LTXTQUERY);
 
+const fn with_labels(oid: u32, name: &'static str, array_name: &'static str) -> PlainType {
+    PlainType {
+        write: |_, bytes| swapped(stored_text(bytes)),
+        send: |bytes| sent(&swapped(stored_text(bytes))),
+        ..textual(oid, name, array_name)
+    }
+}
+
+/// The stored form of a text, and the reverse. A written slash becomes a hyphen, which no stored label may have.
+fn swapped(text: &str) -> String {
+    let swap = |c| match c {
+        '-' => '/',
+        '/' => '-',
+        other => other,
+    };
+    text.chars().map(swap).collect()
+}
+
+/// `true` for a value of these types that has a hyphen in a label.
+pub(crate) fn has_hyphen(value: &super::PlainValue) -> bool {
+    (value.is_of(&LTREE) || value.is_of(&LQUERY) || value.is_of(&LTXTQUERY)) && value.bytes().contains(&b'/')
+}
+
 fn syntax_error(ty: &str) -> SqlError {
     SqlError::new(SqlState::SYNTAX_ERROR, format!("{ty} syntax error"))
 }
 
+fn is_in_label(c: char) -> bool {
+    c.is_alphanumeric() || matches!(c, '_' | '/')
+}
+
 fn is_label(text: &str) -> bool {
-    !text.is_empty() && text.chars().all(|c| c.is_alphanumeric() || c == '_')
+    !text.is_empty() && text.chars().all(is_in_label)
 }
 
 fn check_label(label: &str) -> Result<()> {
@@ -75,7 +103,7 @@ fn read_path(text: &str) -> Result<Vec<u8>> {
     check_levels(text)?;
     let mut before = '.';
     for (at, c) in text.chars().enumerate() {
-        if !(c.is_alphanumeric() || c == '_' || c == '.' && before != '.') {
+        if !(is_in_label(c) || c == '.' && before != '.') {
             return Err(SqlError::new(
                 SqlState::SYNTAX_ERROR,
                 format!("ltree syntax error at character {}", at + 1),
@@ -175,8 +203,8 @@ const INDEX: ScalarFn = |_, a| {
 
 const JOIN: ScalarFn = |_, a| {
     let texts = a.iter().map(|part| match part {
-        Datum::Plain(_) => text_of(part),
-        text => text.as_str().unwrap_or_default(),
+        Datum::Plain(_) => text_of(part).to_owned(),
+        text => swapped(text.as_str().unwrap_or_default()),
     });
     Ok(LTREE.value(read_path(&texts.filter(|text| !text.is_empty()).collect::<Vec<_>>().join("."))?))
 };
@@ -212,7 +240,7 @@ pub(super) const FUNCTIONS: &[FunctionDef] = &[
     def("index", &[L, L], Int4, INDEX),
     def("index", &[L, L, Int4], Int4, INDEX),
     def("nlevel", &[L], Int4, |_, a| Ok(Datum::Int(labels(&a[0]).len() as i64))),
-    def("ltree2text", &[L], Text, |_, a| Ok(Datum::text(text_of(&a[0])))),
+    def("ltree2text", &[L], Text, |_, a| Ok(Datum::from(swapped(text_of(&a[0]))))),
     def("text2ltree", &[Text], L, JOIN),
     def("lca", &[LS], L, ANCESTOR),
     def("lca", &[L, L], L, ANCESTOR).variadic(),
