@@ -30,7 +30,7 @@ pub struct Cursor {
     pub scrolls: bool,
     /// A rollback has brought it back after it was handed to the client, so `at` may not be its last row.
     is_revived: bool,
-    /// `None` once the call that has opened it has ended.
+    /// The calls that wait until their row is fetched, by any routine or by the client.
     pub(super) postponed: Option<Postponed>,
 }
 
@@ -58,7 +58,7 @@ impl Read {
     }
 }
 
-fn bytes_of(rows: &[Vec<Datum>]) -> usize {
+pub(super) fn bytes_of(rows: &[Vec<Datum>]) -> usize {
     rows.iter().flatten().map(|d| d.heap_size() + size_of::<Datum>()).sum()
 }
 
@@ -79,20 +79,31 @@ impl Cursor {
         self.read.rows.rows.get(at).cloned()
     }
 
-    /// Takes the rows for which its postponed expressions are computed. These must be all.
-    pub(super) fn finish(&mut self) {
-        if let Some(postponed) = self.postponed.take() {
-            let read = Arc::make_mut(&mut self.read);
-            read.rows.rows = postponed.rows();
-            read.bytes = bytes_of(&read.rows.rows);
-            read.memory.set(read.bytes);
-        }
+    pub(super) fn count_as_read(&self) -> usize {
+        self.read.rows.rows.len()
     }
 
-    /// Its rows, with all columns that the query has.
-    pub fn rows(&self) -> impl Iterator<Item = impl Iterator<Item = &Datum>> {
-        let key = |at: usize| self.read.keys.iter().flat_map(move |keys| &keys[at]);
-        self.read.rows.rows.iter().enumerate().map(move |(at, row)| row.iter().chain(key(at)))
+    /// Takes a copy of its postponed expressions that has computed more rows. Returns the bytes that it then holds.
+    pub(super) fn advance(&mut self, postponed: Postponed) -> usize {
+        let bytes = self.read.bytes + postponed.bytes;
+        self.read.memory.set(bytes);
+        self.postponed = Some(postponed);
+        bytes
+    }
+
+    /// A row with all columns that the query has, unless it waits for its postponed expressions.
+    pub(super) fn complete_row(&self, at: usize) -> Option<Vec<Datum>> {
+        let mut row = match &self.postponed {
+            Some(postponed) => postponed.row(at)?,
+            None => self.row_as_read(at)?,
+        };
+        row.extend(self.read.keys.iter().flat_map(|keys| &keys[at]).cloned());
+        Some(row)
+    }
+
+    /// Its complete rows.
+    pub fn rows(&self) -> impl Iterator<Item = Vec<Datum>> {
+        (0..self.count_as_read()).map_while(move |at| self.complete_row(at))
     }
 }
 
@@ -155,6 +166,9 @@ impl Cursors {
             _ => {
                 cursor.is_revived = true;
                 cursor.at = latest.handed.get(name).copied().unwrap_or(cursor.at);
+                if let Some(postponed) = &mut cursor.postponed {
+                    postponed.catch_up(cursor.at);
+                }
                 latest.handed.contains_key(name)
             }
         });
@@ -320,9 +334,6 @@ impl<'h, 'b> Run<'h, 'b> {
         };
         let rest = self.rest.take();
         let (bytes, postponed) = (bytes_of(&rows.rows), rows.postponed.take().map(|postponed| *postponed));
-        if postponed.is_some() && !self.postponing.contains(&name) {
-            self.postponing.push(name.clone());
-        }
         let others: usize = self.cursors(|cursors| cursors.open.values().map(|open| open.read.bytes).sum());
         self.host.statement().memory.check(others + bytes)?;
         let memory = self.host.statement().memory.node().holding();
@@ -346,16 +357,6 @@ impl<'h, 'b> Run<'h, 'b> {
         let ty = self.frame.type_at(place).unwrap_or(DataType::Text);
         let name = self.convert(Datum::from(name), &DataType::Text, &ty).await?;
         self.frame.set(place, name)
-    }
-
-    /// Completes the cursors that outlive the call.
-    pub(super) async fn leave_cursors(&mut self) -> Result<()> {
-        self.read_ahead().await?;
-        if !self.postponing.is_empty() {
-            let names = std::mem::take(&mut self.postponing);
-            Box::pin(self.finish_cursors(&names)).await?;
-        }
-        Ok(())
     }
 
     /// Runs the open query until its cursor has so many rows.

@@ -6,11 +6,13 @@
 use std::sync::Arc;
 
 use meridian_catalog::RoutineVolatility;
-use meridian_datum::{DataType, Datum, Result, SqlError};
+use meridian_datum::{DataType, Datum, RecordValue, Result, SqlError};
 use meridian_plan::{CommandTag, Expr, Operator, PlannedStatement, StatementPlan};
 use parking_lot::Mutex;
 
+use super::Cursor;
 use super::steps::Run;
+use crate::Statement;
 use crate::eval::Row;
 
 /// The postponed expressions of a cursor, and the rows for which they are computed.
@@ -21,6 +23,8 @@ pub(super) struct Postponed {
     /// The copies of a cursor in savepoints share the rows. Only the first `count` belong to this copy.
     rows: Arc<Mutex<Vec<Vec<Datum>>>>,
     count: usize,
+    /// The size of the rows that this copy has computed.
+    pub(super) bytes: usize,
 }
 
 impl Postponed {
@@ -45,7 +49,7 @@ impl Postponed {
             postponed.push((at, std::mem::replace(e, Expr::Row(inputs))));
             Arc::make_mut(&mut plan.types)[at] = DataType::Record;
         }
-        Some((rest, Postponed { exprs: postponed.into(), rows: Arc::default(), count: 0 }))
+        Some((rest, Postponed { exprs: postponed.into(), rows: Arc::default(), count: 0, bytes: 0 }))
     }
 
     /// `true` if a loop's query gives the same values when its calls wait, and so come after all its other work and
@@ -70,6 +74,7 @@ impl Postponed {
     }
 
     fn push(&mut self, row: Vec<Datum>) {
+        self.bytes += super::cursors::bytes_of(std::slice::from_ref(&row));
         let mut rows = self.rows.lock();
         rows.truncate(self.count);
         rows.push(row);
@@ -81,9 +86,41 @@ impl Postponed {
         self.rows.lock()[..self.count].get(at).cloned()
     }
 
-    /// All rows that have been computed.
-    pub(super) fn rows(&self) -> Vec<Vec<Datum>> {
-        self.rows.lock()[..self.count].to_vec()
+    /// Takes the first rows as computed, as far as a later copy has computed them.
+    pub(super) fn catch_up(&mut self, count: usize) {
+        self.count = self.count.max(count.min(self.rows.lock().len()));
+    }
+}
+
+/// Takes the inputs of a postponed expression out of its column.
+fn inputs_in(column: &mut Datum) -> Result<RecordValue> {
+    match std::mem::take(column) {
+        Datum::Record(inputs) => Ok(inputs),
+        _ => Err(SqlError::internal("the inputs of a postponed expression are a row")),
+    }
+}
+
+impl Cursor {
+    /// `true` if some rows still wait for their postponed expressions.
+    pub fn has_calls_left(&self) -> bool {
+        self.postponed.as_ref().is_some_and(|postponed| postponed.count < self.count_as_read())
+    }
+
+    /// Computes the first of those rows for a portal, with all columns that the query has.
+    ///
+    /// # Errors
+    /// Those of the calls, and 53200.
+    pub async fn complete_next(&mut self, stmt: &Statement) -> Result<Option<Vec<Datum>>> {
+        let Some(mut postponed) = self.postponed.clone() else { return Ok(None) };
+        let number = postponed.count;
+        let Some(mut row) = self.row_as_read(number) else { return Ok(None) };
+        for (at, e) in postponed.exprs.iter() {
+            let inputs = inputs_in(&mut row[*at])?;
+            row[*at] = stmt.ctx().value(e, Row::Values(&inputs)).await?;
+        }
+        postponed.push(row);
+        stmt.memory.check(self.advance(postponed))?;
+        Ok(self.complete_row(number))
     }
 }
 
@@ -105,9 +142,7 @@ impl Run<'_, '_> {
         self.read_ahead().await?;
         self.is_stale = true;
         for (at, e) in postponed.exprs.iter() {
-            let Datum::Record(inputs) = std::mem::take(&mut row[*at]) else {
-                return Err(SqlError::internal("the inputs of a postponed expression are a row"));
-            };
+            let inputs = inputs_in(&mut row[*at])?;
             row[*at] = self.host.compute(e, Row::Values(&inputs)).await?;
         }
         Ok(())
@@ -125,18 +160,9 @@ impl Run<'_, '_> {
             postponed.push(row);
             self.cursors(|cursors| {
                 if let Some(cursor) = cursors.open.get_mut(name) {
-                    cursor.postponed = Some(postponed);
+                    cursor.advance(postponed);
                 }
             });
-        }
-        Ok(())
-    }
-
-    /// Computes all that these cursors have postponed. The session takes a cursor over with finished rows.
-    pub(super) async fn finish_cursors(&mut self, names: &[String]) -> Result<()> {
-        for name in names {
-            self.compute_postponed(name, usize::MAX).await?;
-            self.cursors(|cursors| cursors.open.get_mut(name).into_iter().for_each(super::Cursor::finish));
         }
         Ok(())
     }

@@ -6,7 +6,6 @@ use futures::future::BoxFuture;
 use meridian_datum::{DataType, Datum, Result, SqlError, SqlState, to_text};
 use meridian_plan::routine::syntax::{Kept, Source, Sql};
 use meridian_plan::routine::{KEY_COLUMN, Routine, Variable, VariableRow, Variables};
-use meridian_plan::session::SessionStatement;
 use meridian_plan::{CommandTag, PlannedStatement, StatementPlan};
 
 use super::plans::{Calls, Form, Planned, Query, Usage, Value, in_statement};
@@ -118,11 +117,6 @@ impl<'h, 'b> Run<'h, 'b> {
         let (opening, postponed) =
             split.map(|(rest, calls)| (Box::new(query.with_plan(rest)), Box::new(calls))).unzip();
         let query = opening.as_deref().unwrap_or(query);
-        if let StatementPlan::Session(command) = &query.planned.plan
-            && let SessionStatement::Fetch { name, .. } | SessionStatement::Close(Some(name)) = &**command
-        {
-            Box::pin(self.finish_cursors(std::slice::from_ref(name))).await?;
-        }
         // It may change settings, also by a function.
         self.is_stale = true;
         let Outcome { rows, affected, prepared, rest, scan } =

@@ -49,8 +49,6 @@ pub struct Run<'h, 'b> {
     pub(super) rest: Option<Box<Rest>>,
     /// The cursor whose query is still running, by name.
     pub(super) open_query: Option<(String, Box<Rest>)>,
-    /// The names of the cursors that it has opened with postponed expressions.
-    pub(super) postponing: Vec<String>,
     /// The rows of RETURN NEXT and RETURN QUERY, and their memory.
     pub(super) rows: Vec<Vec<Datum>>,
     pub(super) memory: Option<Reservation>,
@@ -97,7 +95,6 @@ impl<'h, 'b> Run<'h, 'b> {
             loop_cursors: Vec::new(),
             rest: None,
             open_query: None,
-            postponing: Vec::new(),
             rows: Vec::new(),
             memory: None,
             meter: Meter::new(),
@@ -196,7 +193,7 @@ impl<'h, 'b> Run<'h, 'b> {
         self.frame.enter_body();
         let routine = self.routine;
         let flow = self.block(block).await?;
-        self.leave_cursors().await?;
+        self.read_ahead().await?;
         let Some(routine) = routine else { return Ok(Vec::new()) };
         if routine.desc.returns_set {
             return Ok(std::mem::take(&mut self.rows));

@@ -183,7 +183,7 @@ impl<'b> Run<'_, 'b> {
             return Err(SqlError::new(SqlState::FUNCTION_EXECUTED_NO_RETURN_STATEMENT, message)
                 .with_context(|| format!("PL/pgSQL function {}", shown(&call.trigger.routine.desc))));
         };
-        self.leave_cursors().await?;
+        self.read_ahead().await?;
         let Some(row) = call.new.or(call.old) else { return Ok(None) };
         // The row of a table without columns has no values either.
         if values.is_empty() && self.returned_fields.is_none() {

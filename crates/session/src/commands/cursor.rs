@@ -10,7 +10,7 @@
 use std::sync::Arc;
 
 use meridian_catalog::{CatalogSnapshot, TableRef};
-use meridian_datum::{Batch, Datum, SqlError, SqlState};
+use meridian_datum::{Datum, SqlError, SqlState};
 use meridian_plan::ddl::{AlterAction, Ddl};
 use meridian_plan::session::{CursorOptions, FetchDirection};
 use meridian_plan::{PlannedStatement, StatementPlan};
@@ -138,16 +138,8 @@ impl Session {
         let (text, query) = cursor.query().clone();
         // OPEN has checked the privileges, perhaps those of a SECURITY DEFINER function's owner.
         let query = Arc::new(PlannedStatement { needs: Default::default(), ..(*query).clone() });
-        let types = query.columns.iter().flat_map(|columns| columns.iter()).map(|c| &c.ty);
-        let mut all = Batch::with_capacity(types, 0);
-        for row in cursor.rows() {
-            all.push_with(|columns| {
-                columns.iter_mut().zip(row).for_each(|(column, value)| column.push_ref(value));
-                Ok::<(), SqlError>(())
-            })?;
-        }
         let (plan, statement) = (plan_of_cursor(&query), Arc::new(self.statement(&query, Vec::new())?));
-        let running = Running::over(statement, all, (cursor.at as u64, cursor.place()), Some(cursor.scrolls));
+        let running = Running::of_cursor(statement, cursor)?;
         let prepared = Arc::new(Prepared::new(text, None, plan.clone(), true, self.client.now()));
         self.portals.insert(name, Portal::running(prepared, plan, running, Hold::Transaction));
         Ok(())
@@ -227,6 +219,7 @@ impl Session {
         if rows.is_none() && matches!(direction, FetchDirection::AllBackward) && running.is_at_start() {
             return Ok(0);
         }
+        self.begin_calls(running).await?;
         let reads = running.is_reading();
         let (is_forward, wanted) = self.serve(std::pin::pin!(running.aim(direction))).await?;
         if reads {

@@ -212,6 +212,18 @@ impl Session {
         self.client.check_read(&self.txn, &self.past).map(|()| running)
     }
 
+    /// Begins a statement for the calls that a fetch from a routine's cursor makes. Its rows are read already, so it
+    /// needs nothing of the catalog or the snapshot of an earlier fetch.
+    pub(crate) async fn begin_calls(&mut self, running: &mut Running) -> Result<(), SqlError> {
+        if running.has_calls_left() {
+            let planned = running.statement.planned.clone();
+            Box::pin(carry::before_portal(self, &planned)).await?;
+            self.client.note_commits_apart(&self.txn, &planned);
+            running.statement = Box::pin(self.begin(&planned, Vec::new())).await?.share();
+        }
+        Ok(())
+    }
+
     /// Sends the first rows of a statement, and leaves a portal for the others.
     pub(super) async fn suspend(
         &mut self,
@@ -265,6 +277,7 @@ impl Session {
             }
             PortalState::New | PortalState::Failed => return Err(cannot_be_run(name)),
         };
+        self.begin_calls(running).await?;
         let (statement, is_first) = (running.statement.clone(), running.is_at_start());
         let form = portal.rows.as_ref().map_or(Form::Dropped, |rows| Form::Data {
             rows,

@@ -5,8 +5,8 @@
 
 use std::sync::Arc;
 
-use meridian_datum::{Batch, SqlError};
-use meridian_exec::routine::only_forward;
+use meridian_datum::{Batch, Datum, SqlError};
+use meridian_exec::routine::{Cursor, only_forward};
 use meridian_exec::{CursorPlace, Execution, Source, Statement, Tape, is_retry};
 use meridian_plan::routine::KEY_COLUMN;
 use meridian_plan::session::FetchDirection;
@@ -32,6 +32,8 @@ pub(crate) struct Running {
     pub(crate) statement: Arc<Statement>,
     /// Computes the rows that are not on the tape yet; `None` once there are no more.
     execution: Option<Execution>,
+    /// A routine's cursor whose calls are made as their rows are fetched. It stands in for the execution.
+    calling: Option<Box<Cursor>>,
     /// The error that has ended the execution. It is raised when the rows before it have been fetched.
     error: Option<SqlError>,
     tape: Tape,
@@ -60,6 +62,18 @@ pub(crate) struct Position {
     place: CursorPlace,
 }
 
+fn batch_of(statement: &Statement, rows: impl Iterator<Item = Vec<Datum>>) -> Result<Batch, SqlError> {
+    let types = statement.planned.columns.iter().flat_map(|columns| columns.iter()).map(|c| &c.ty);
+    let mut batch = Batch::with_capacity(types, 0);
+    for row in rows {
+        batch.push_with(|columns| {
+            columns.iter_mut().zip(&row).for_each(|(column, value)| column.push_ref(value));
+            Ok::<(), SqlError>(())
+        })?;
+    }
+    Ok(batch)
+}
+
 impl Running {
     fn new(statement: Arc<Statement>, place: CursorPlace, scroll: Option<bool>) -> Self {
         let columns = statement.planned.columns.as_deref().unwrap_or_default();
@@ -68,6 +82,7 @@ impl Running {
         Running {
             statement,
             execution: None,
+            calling: None,
             error: None,
             tape,
             at: 0,
@@ -110,6 +125,20 @@ impl Running {
             Running { at, batch_bytes: rows.heap_size(), ..Running::new(statement, place, scroll) };
         running.tape.replace(rows);
         running
+    }
+
+    /// Stands where a routine has left its cursor.
+    pub(crate) fn of_cursor(statement: Arc<Statement>, cursor: Cursor) -> Result<Self, SqlError> {
+        let rows = batch_of(&statement, cursor.rows())?;
+        let mut running =
+            Running::over(statement, rows, (cursor.at as u64, cursor.place()), Some(cursor.scrolls));
+        running.calling = cursor.has_calls_left().then(|| Box::new(cursor));
+        Ok(running)
+    }
+
+    /// `true` if fetches make calls that a routine's cursor has postponed.
+    pub(crate) fn has_calls_left(&self) -> bool {
+        self.calling.as_ref().is_some_and(|cursor| cursor.has_calls_left())
     }
 
     pub(crate) fn is_scrollable(&self) -> bool {
@@ -165,6 +194,13 @@ impl Running {
     }
 
     async fn compute(&mut self) -> Result<Option<Batch>, SqlError> {
+        if let Some(cursor) = &mut self.calling {
+            let row = Box::pin(cursor.complete_next(&self.statement)).await;
+            if let Err(e) = &row {
+                (self.calling, self.error) = (None, Some(e.clone()));
+            }
+            return row?.map(|row| batch_of(&self.statement, std::iter::once(row))).transpose();
+        }
         let Some(execution) = &mut self.execution else { return self.error.clone().map_or(Ok(None), Err) };
         let statement = &self.statement;
         let written =
