@@ -175,6 +175,25 @@ async fn no_large_object_names_a_dropped_role() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_lone_drop_that_waits_misses_no_grant_on_a_large_object() {
+    let world = World::new().await;
+    let (mut a, mut b, mut c) = (world.session().await, world.session().await, world.session().await);
+    run(&mut a, "CREATE ROLE ann; SELECT lo_create(7)").await;
+    run(&mut a, "BEGIN; ALTER ROLE ann LOGIN").await;
+    let granting = async {
+        tokio::time::sleep(Duration::from_millis(200)).await;
+        run_block(&mut c, "GRANT SELECT ON LARGE OBJECT 7 TO ann").await
+    };
+    let ending = async {
+        tokio::time::sleep(Duration::from_secs(1)).await;
+        run(&mut a, "ROLLBACK").await;
+    };
+    let dropping = run_block(&mut b, "DROP ROLE ann");
+    let (dropped, granted, ()) = tokio::join!(Box::pin(dropping), Box::pin(granting), Box::pin(ending));
+    assert_ne!(dropped.contains("ERROR"), granted.contains("ERROR"), "{dropped} {granted}");
+}
+
+#[tokio::test(start_paused = true)]
 async fn two_grants_make_no_circle_of_roles() {
     let world = World::new().await;
     let (mut a, mut b) = (world.session().await, world.session().await);

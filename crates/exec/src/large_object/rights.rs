@@ -140,8 +140,9 @@ pub async fn check_unused(
     cancel: &CancelHandle,
     catalog: &CatalogSnapshot,
     role: &str,
-    locking: Locking,
 ) -> Result<()> {
+    // The transaction's snapshot may be old, and its commit far off.
+    let locking = Locking::SHARED;
     let databases: Vec<_> = catalog.databases().cloned().collect();
     for database in databases {
         if database.has_home()

@@ -9,6 +9,7 @@ use meridian_datum::{DataType, Datum, EvalContext, SqlError, SqlState};
 use meridian_exec::Statement;
 use meridian_plan::ddl::{Ddl, needs_transaction};
 use meridian_plan::planned::{CommandTag as Tag, Explain, OutputColumn};
+use meridian_plan::role::RoleChange;
 use meridian_plan::{ParsedStatement, PlannedStatement, StatementPlan};
 use meridian_schema::{BlockChange, DdlOutcome, DdlServices, Scaffolding, Unsplit};
 use meridian_services::modes::read_only_violation;
@@ -95,6 +96,8 @@ fn is_never_alone(ddl: &Ddl, catalog: &CatalogSnapshot) -> bool {
         Ddl::CreateTable(_) if ddl.possible_root().is_some() => true,
         // These change large objects too, which are rows.
         Ddl::DropOwned { .. } => true,
+        // It locks the large objects, of which none may name the role.
+        Ddl::Roles(changes) => changes.iter().any(|change| matches!(change, RoleChange::Drop { .. })),
         // It locks the region's rows, of which there must be none.
         Ddl::Regions { dropped: Some(_), .. } => true,
         Ddl::ChangeOwner { from, .. } if !from.is_empty() => true,
@@ -191,7 +194,7 @@ impl Session {
         }
         // Fails if an advisory lock of this session may have passed to another.
         self.client.locks.bound()?;
-        Box::pin(self.include_large_objects(ddl, planned, is_part)).await?;
+        Box::pin(self.include_large_objects(ddl, planned)).await?;
         Box::pin(self.include_subscriptions(ddl, planned)).await?;
         let before = self.snapshot();
         let outcome = if is_part {

@@ -4,7 +4,6 @@ use std::sync::Arc;
 
 use meridian_datum::SqlError;
 use meridian_exec::large_object::{alter, check_unused, drop_owned, reassign};
-use meridian_kv_api::{Locking, ReadBound, ReadOnlyOptions};
 use meridian_plan::PlannedStatement;
 use meridian_plan::ddl::Ddl;
 use meridian_plan::role::RoleChange;
@@ -33,12 +32,11 @@ impl Session {
         Ok(())
     }
 
-    /// Does for large objects what a statement about roles does for descriptors. `is_part`: it runs in the transaction.
+    /// Does for large objects what a statement about roles does for descriptors.
     pub(crate) async fn include_large_objects(
         &mut self,
         ddl: &Ddl,
         planned: &Arc<PlannedStatement>,
-        is_part: bool,
     ) -> Result<(), SqlError> {
         match ddl {
             Ddl::DropOwned { roles, .. } => drop_owned(&self.statement(planned, Vec::new())?, roles).await,
@@ -48,21 +46,11 @@ impl Session {
             Ddl::Roles(changes) => {
                 for change in changes {
                     let RoleChange::Drop { name } = change else { continue };
-                    let txn = if is_part {
-                        self.statement(planned, Vec::new())?.txn.clone()
-                    } else {
-                        self.client
-                            .shared
-                            .kv
-                            .begin_read_only(ReadOnlyOptions {
-                                bound: ReadBound::Strong,
-                                single_operation: false,
-                            })
-                            .into()
-                    };
-                    // A block's snapshot may be old, and its commit far off.
-                    let locking = if is_part { Locking::SHARED } else { Locking::PLAIN };
-                    check_unused(&*txn, &self.client.cancel, &self.snapshot(), name, locking).await?;
+                    let had_run = self.txn.attempt.has_run;
+                    let txn = self.statement(planned, Vec::new())?.txn.clone();
+                    // The check is no earlier statement, after which the change could not wait for a job.
+                    self.txn.attempt.has_run = had_run;
+                    check_unused(&*txn, &self.client.cancel, &self.snapshot(), name).await?;
                 }
                 Ok(())
             }
