@@ -91,20 +91,63 @@ impl Binder<'_> {
             || ty.fields().iter().any(|field| self.needs_cast_to_json(&field.ty))
     }
 
-    /// The JSON of a value of such a type.
+    /// `true` if a value needs such a cast. The type `record` does not tell that, but a row's expression may.
+    fn value_needs_cast(&self, value: &Expr) -> bool {
+        let parts = match value {
+            Expr::Row(parts) | Expr::Array { elements: parts, .. } => Some(parts.as_slice()),
+            _ => super::row::unpacked(value),
+        };
+        self.needs_cast_to_json(&value.ty())
+            || parts.is_some_and(|parts| parts.iter().any(|part| self.value_needs_cast(part)))
+            || self
+                .draft
+                .record_fields(value)
+                .iter()
+                .flatten()
+                .any(|field| self.needs_cast_to_json(&field.ty))
+    }
+
+    /// The JSON of a row that is not NULL, from its fields and their names.
+    fn json_object_of(&mut self, row: Vec<(String, Expr)>, at: u32) -> Result<Expr> {
+        let (mut fields, mut values) = (Vec::new(), Vec::new());
+        for (name, value) in row {
+            fields.push(Field::new(name, DataType::Json));
+            values.push(self.json_of(value, at)?);
+        }
+        let from = DataType::record_of(fields);
+        let input = Box::new(super::row::packed(values, from.clone()));
+        Ok(Expr::Cast { input, from, to: DataType::Json, context: CastContext::Explicit })
+    }
+
+    /// The JSON of a value that needs such a cast.
     fn json_by_casts(&mut self, value: Expr, at: u32) -> Result<Expr> {
+        let value = match value {
+            Expr::Row(items) => {
+                let names = (1..=items.len()).map(|number| format!("f{number}"));
+                return self.json_object_of(names.zip(items).collect(), at);
+            }
+            Expr::Array { elements, ty } if super::row::is_record(&ty) => {
+                let elements =
+                    elements.into_iter().map(|row| self.json_of(row, at)).collect::<Result<_>>()?;
+                return self.json_of(Expr::Array { elements, ty: DataType::array(DataType::Json) }, at);
+            }
+            other => match self.draft.record_fields(&other).map(super::row::anonymous) {
+                Some(to) if other.ty() == DataType::Record => {
+                    let (from, context) = (DataType::Record, CastContext::Implicit);
+                    Expr::Cast { input: Box::new(other), from, to, context }
+                }
+                _ => other,
+            },
+        };
         let (ty, value) = (value.ty().base(), self.shared(value));
         let json = if let Some(cast) = self.cast_to_json(&ty) {
             self.apply_cast(&cast, value.clone(), &DataType::Json, CastContext::Explicit, at)?
         } else if ty.is_composite() {
-            let (mut fields, mut values) = (Vec::new(), Vec::new());
-            for field in self.fields(&value, at)? {
-                fields.push(Field::new(field.name.to_string(), DataType::Json));
-                values.push(self.json_of(field.expr, at)?);
-            }
-            let from = DataType::record_of(fields);
-            let input = Box::new(super::row::packed(values, from.clone()));
-            Expr::Cast { input, from, to: DataType::Json, context: CastContext::Explicit }
+            let fields = self.fields(&value, at)?;
+            self.json_object_of(
+                fields.into_iter().map(|field| (field.name.to_string(), field.expr)).collect(),
+                at,
+            )?
         } else {
             return Err(
                 SqlError::unsupported("making JSON of an array whose elements have a cast to json").at(at)
@@ -116,14 +159,8 @@ impl Binder<'_> {
 
     /// A value as JSON.
     pub(super) fn json_of(&mut self, value: Expr, at: u32) -> Result<Expr> {
-        let mut value = self.settle(value)?;
-        // The type `record` does not tell the fields that have a cast.
-        let described = self.draft.record_fields(&value).map(super::row::anonymous);
-        if let Some(to) = described.filter(|ty| self.needs_cast_to_json(ty)) {
-            let (from, context) = (DataType::Record, CastContext::Implicit);
-            value = Expr::Cast { input: Box::new(value), from, to, context };
-        }
-        if self.needs_cast_to_json(&value.ty()) {
+        let value = self.settle(value)?;
+        if self.value_needs_cast(&value) {
             return self.json_by_casts(value, at);
         }
         let value = self.with_object_names(value, at)?;
