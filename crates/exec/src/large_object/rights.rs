@@ -130,7 +130,7 @@ pub async fn drop_owned(stmt: &Statement, roles: &[RoleId]) -> Result<()> {
     Ok(())
 }
 
-/// Refuses DROP ROLE while an object of any database names the role. With a lock, that holds until `txn` ends.
+/// Refuses DROP ROLE while an object of any database names the role. Its locks keep that so until `txn` ends.
 ///
 /// # Errors
 /// 2BP01.
