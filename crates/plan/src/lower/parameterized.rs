@@ -75,7 +75,7 @@ impl Lowerer<'_> {
             pushed.extend(plain.filter_map(|cond| said_by_all_arms(cond, &own)));
         }
         let is_probe = !kind.emits_right() && kept.is_empty() && self.is_probe(inner, on);
-        let narrowed = restricted(inner.clone(), pushed.into(), &self.est);
+        let narrowed = restricted(inner.clone(), pushed.into(), &self.est)?;
         let once = if is_probe { cost::SEEK } else { reading * self.est.cost(&narrowed) };
         if RUN_PART.is_exceeded_by(once / whole) || runs * (run + once) >= otherwise {
             return Ok(None);

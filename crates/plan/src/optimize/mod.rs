@@ -60,6 +60,8 @@ pub(crate) fn optimize(mut rel: Rel, output: &[ColId], estimator: &Estimator<'_>
 }
 
 /// The rows of an optimized plan that meet further conditions.
-pub(crate) fn restricted(rel: Rel, conds: Conjuncts, estimator: &Estimator<'_>) -> Rel {
-    push_down::push_down(rel, conds, estimator)
+pub(crate) fn restricted(rel: Rel, conds: Conjuncts, estimator: &Estimator<'_>) -> Result<Rel> {
+    let barriers = Barriers::of(&rel);
+    let rel = push_down::push_down(rel, conds, estimator);
+    barriers.validate(&rel).map(|()| rel)
 }
