@@ -88,8 +88,8 @@ chaos: release
 	./sql-tests/drills/power --losses 30
 	./sql-tests/drills/power --encrypted --losses 30
 	./sql-tests/drills/at_rest --rows 100000 --kills 10
-	./sql-tests/drills/blocks 1 500
-	./sql-tests/drills/blocks --families 1 200
+	./sql-tests/drills/hunt 1 24 --replay sql-tests/hunt/plans/blocks.json
+	./sql-tests/drills/hunt 1 20 --replay sql-tests/hunt/plans/alterations-long.json
 	./sql-tests/variants/run wrapped:family statements scripts --seeds 1-20
 	./sql-tests/drills/hunt 1 6 --replay sql-tests/hunt/plans/families-long.json
 	./sql-tests/variants/run wrapped:regional files

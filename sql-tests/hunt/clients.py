@@ -40,6 +40,9 @@ class Clients:
         self.world, self.is_calm, self.stopped = world, is_calm, Event()
         # A standby refuses advisory locks, and a round that explains 25006 may leave its clients at one.
         self.lockings = ADVISORY if world.random.random() < 0.1 and "25006" not in world.errors else LOCKINGS
+        if set(world.cluster.binaries) != {world.cluster.binary}:
+            # Release 0.5 can lose an update that rests on a second read under a lock.
+            self.lockings = [LOCKINGS[0], LOCKINGS[-1]]
         self.writes = [*WRITES, *(write for each in world.features.values() for write in each.writes)]
         works = [*(self.writer(*each) for each in enumerate(world.plan.levels)), *[self.transfer] * TRANSFERRERS]
         self.done = [0] * len(works)
@@ -68,6 +71,7 @@ class Clients:
         while not self.stopped.wait(0.05):
             try:
                 with closing(self.world.cluster.connect(OWNER)) as db:
+                    self.world.prepare(db)
                     # The pauses grow, so that a long round has not many more transactions than a short one.
                     while not self.stopped.wait(random.random() * min(1, 0.002 * self.done[number] ** 2)):
                         work(db, random)

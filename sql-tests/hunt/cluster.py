@@ -11,6 +11,7 @@ from random import choice
 from typing import Any, TypeAlias
 
 import psycopg
+from faults import Fault
 from pairs.pair import until
 from relay import Relay
 from servers.meridian import HTTP, PEERS, SQL, TIME, Meridian
@@ -22,8 +23,8 @@ PATIENCE_SECONDS = 120
 RELAYS = 40
 # The ports of further clusters begin so far behind the primary's.
 STANDBY, RESTORED, OUTSIDE = 50, 52, 55
-# The same for a PostgreSQL that publishes and subscribes.
-PUBLISHER = 98
+# The same for a PostgreSQL beside that of the replay.
+SECOND_POSTGRES = 98
 
 
 def connect(port: int, user: str = "root", database: str = DATABASE) -> Database:
@@ -112,7 +113,8 @@ class Cluster(Meridian):
         for node in nodes:
             self.processes[f"node{node}"].terminate()
         for node in nodes:
-            self.processes[f"node{node}"].wait(PATIENCE_SECONDS)
+            if status := self.processes[f"node{node}"].wait(PATIENCE_SECONDS):
+                raise Fault("stop", f"node {node} ends with the status {status}")
             del self.processes[f"node{node}"]
 
     def any_node(self) -> int:
@@ -121,6 +123,11 @@ class Cluster(Meridian):
 
     def connect(self, user: str = "root", database: str = DATABASE, node: int | None = None) -> Database:
         return connect(self.port + SQL + (self.any_node() if node is None else node), user, database)
+
+    def address(self, database: str) -> str:
+        """For a client that takes any node."""
+        ports = [str(self.port + SQL + node) for node in self.nodes]
+        return f"host={','.join('127.0.0.1' for _ in ports)} port={','.join(ports)} user=root dbname={database}"
 
     def await_clients(self) -> None:
         def serves(node: int) -> bool:

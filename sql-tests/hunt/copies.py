@@ -9,23 +9,9 @@ from cluster import DATABASE, Database, connect
 from faults import Fault, State, expect_equal
 from feature import Sql
 from pairs.pair import until
-from shop import TABLES, TENANTS
+from shop import OURS, RELATIONS, SCHEMA, TABLES, TENANTS
 from world import Moment, World
 
-OURS = "relnamespace = 'public'::regnamespace"
-RELATIONS = f"(SELECT oid FROM pg_class WHERE {OURS} AND relkind IN ('r', 'p', 'v', 'm'))"
-SCHEMA = f"""
-    SELECT concat_ws(' ', attrelid::regclass, rank() OVER (PARTITION BY attrelid ORDER BY attnum), attname,
-                     format_type(atttypid, atttypmod), attnotnull, atthasdef, attgenerated)
-      FROM pg_attribute
-     WHERE attrelid IN {RELATIONS} AND attnum > 0 AND NOT attisdropped AND attname <> 'meridian_region'
-    UNION ALL SELECT concat_ws(' ', conrelid::regclass, conname, contype, convalidated)
-      FROM pg_constraint WHERE conrelid IN {RELATIONS} AND conparentid = 0
-    UNION ALL SELECT concat_ws(' ', indrelid::regclass, indexrelid::regclass, indisunique, indisvalid, indnatts)
-      FROM pg_index WHERE indrelid IN {RELATIONS}
-    UNION ALL SELECT concat_ws(' ', tgrelid::regclass, tgname) FROM pg_trigger WHERE NOT tgisinternal
-    UNION ALL SELECT proname::text FROM pg_proc WHERE pronamespace = 'public'::regnamespace
-    UNION ALL SELECT concat_ws(' ', relname, relkind) FROM pg_class WHERE {OURS}"""
 RIGHTS = f"""
     SELECT concat_ws(' ', relname, relowner::regrole, relacl, relrowsecurity) FROM pg_class WHERE {OURS}
     UNION ALL SELECT concat_ws(' ', polrelid::regclass, polname) FROM pg_policy"""
@@ -115,7 +101,11 @@ def check_by_definitions(world: World, check: str, target: Database) -> None:
     """A copy that is made of SQL lacks the facts that only Meridian has, and refreshes materialized views."""
     own = [f"facts of {name}" for name, feature in world.features.items() if isinstance(feature.facts, Sql)]
     own += lines(target, "SELECT matviewname FROM pg_matviews")
-    expect_equal(check, world.moments[-1].state, read(world, target, is_postgres=True), but=own)
+    states = [dict(world.moments[-1].state), dict(read(world, target, is_postgres=True))]
+    for state in states:
+        # A dump leaves out privileges that are the default again.
+        state["rights"] = Counter(line.replace(" {owner=arwdDxt/owner}", "") for line in state["rights"].elements())
+    expect_equal(check, states[0], states[1], but=own)
 
 
 def check_dump(world: World) -> None:

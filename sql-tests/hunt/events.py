@@ -1,6 +1,5 @@
 """What happens to a cluster. An event plays one round, and leaves a cluster that serves."""
 
-import os
 import re
 import time
 from collections.abc import Sequence
@@ -17,6 +16,7 @@ from operators import fail_over, pause_a_job, recover, rehearse, restart, set_ba
 from pairs.pair import run, until
 from rounds import Deck, Play, Round
 from shop import ROOT, TABLES
+from upgrades import upgrade
 from world import OPEN_JOBS, World
 
 TESTS = Path(__file__).parents[1]
@@ -177,31 +177,6 @@ def collect(turn: Round, world: World) -> None:
     for setting in settings:
         world.ask(f"SET CLUSTER SETTING {setting} = DEFAULT")
     world.ttl, turn.has_lost_the_past = 0, True
-
-
-@cache
-def last_release() -> str:
-    return os.environ.get("MERIDIAN_BEFORE") or run(str(TESTS / "release-before")).strip()
-
-
-def upgrade(turn: Round, world: World) -> None:
-    """The seed has begun on the last release. Each node is renewed, one goes back in between, and the version rises."""
-    cluster = world.cluster
-    new, old = cluster.binary, last_release()
-    # The manual forbids schema changes while nodes of both releases run.
-    with turn.beside_clients() as clients:
-        for node, binary in (0, new), (0, old), *((node, new) for node in cluster.nodes):
-            cluster.command("upgrade", "check")
-            cluster.command("node", "drain", node=node)
-            cluster.stop(node)
-            cluster.binaries[node] = binary
-            cluster.boot([node])
-            cluster.await_clients()
-            clients.await_progress(1)
-    with turn.midway():
-        if not (advice := re.search("SET CLUSTER SETTING version = [0-9]+", cluster.command("upgrade", "check"))):
-            raise Fault("upgrade", "the check advises no new version")
-        world.ask(advice[0])
 
 
 def switch(turn: Round, world: World) -> None:

@@ -27,6 +27,8 @@ class Sql:
     setting: str = ""
     # SQLSTATEs with which Meridian may refuse it although PostgreSQL does not.
     refusals: tuple[str, ...] = ()
+    # If it is refused, PostgreSQL must give the same SQLSTATE. Otherwise it may break several rules.
+    is_exact: bool = False
     # It is sent again until its outcome is known.
     insists: bool = False
     # The SQLSTATE by which such a repetition learns that an earlier attempt has taken effect.
@@ -56,6 +58,8 @@ class Feature:
     layout: str = ""
     # It runs before the tables have rows. Each entry is one statement.
     setup: Sequence[str | Sql] = ()
+    # PREPARE statements, which each client sends once it has connected.
+    prepared: Sequence[str] = ()
     # Statements about the rows of `@tenant`, which no other writer touches.
     writes: Sequence[str] = ()
     changes: Sequence[Change] = ()

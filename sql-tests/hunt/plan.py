@@ -30,7 +30,7 @@ class Plan:
     has_standby: bool
     # For MERIDIAN_VARIANTS.
     variants: str
-    # Only saved plans set the rest. This is `gc.ttl` in seconds, until the event `collect`. Backups begin after that.
+    # Only saved plans set the next four. This is `gc.ttl` in seconds, until the event `collect`. Backups begin then.
     ttl: int = 0
     # No change may be refused as unsupported.
     is_strict: bool = False
@@ -38,6 +38,8 @@ class Plan:
     is_scripted: bool = False
     # Another seed also draws another order of the rounds.
     may_reorder: bool = False
+    # A lone change of a table may be asynchronous or scheduled, and its job's record must tell its outcome.
+    follows_jobs: bool = False
 
     @property
     def features(self) -> list[str]:
@@ -127,4 +129,5 @@ def draw(seed: int, wanted: Sequence[str] = ()) -> Plan:
         has_stream=random.random() < 0.6,
         has_standby=random.random() < 0.2 or any(EVENTS[event].needs_standby for event in events),
         variants=f"small,seed={seed}" if random.random() < 0.5 else "",
+        follows_jobs=random.random() < 0.5,
     )

@@ -12,7 +12,7 @@ from random import Random
 import copies
 import psycopg
 from cluster import DATABASE, OWNER, STANDBY, Cluster, connect
-from events import EVENTS, Event, calm, last_release
+from events import EVENTS, Event, calm
 from faults import OVERTAKEN, Fault, State, expect_equal, sqlstate
 from feature import Sql, features
 from plan import Pair, Plan, pairs_of
@@ -20,6 +20,7 @@ from replay import replay
 from rounds import Deck, Round
 from shop import BOOKS, CREATE, INDEX, ROOT, TABLES
 from stream import PUBLICATION, WHOLE, Stream
+from upgrades import can_run_the_shop, last_release
 from world import Moment, World
 
 ROLES = [OWNER, "clerk"]
@@ -43,7 +44,7 @@ def servers(plan: Plan, port: int, postgres_port: int) -> Iterator[World]:
         cluster, standby = stack.enter_context(Cluster(port, regions, plan.variants)), None
         if "cut" in plan.events:
             cluster.add_relays()
-        if "upgrade" in plan.events:
+        if "upgrade" in plan.events and can_run_the_shop():
             cluster.binaries = [last_release()] * plan.nodes
         cluster.form()
         if plan.has_standby:
@@ -52,7 +53,7 @@ def servers(plan: Plan, port: int, postgres_port: int) -> Iterator[World]:
         with connect(postgres_port, database="postgres") as theirs, cluster.connect(database="defaultdb") as ours:
             for database in DATABASE, "dumped":
                 theirs.execute(f"DROP DATABASE IF EXISTS {database}")
-            theirs.execute(f"DROP ROLE IF EXISTS {', '.join(ROLES)}")
+            theirs.execute(f"DROP ROLE IF EXISTS {', '.join(ROLES)}, intern")
             for db in theirs, ours:
                 for role in ROLES:
                     db.execute(f"CREATE ROLE {role} LOGIN")
@@ -85,6 +86,7 @@ class Play:
             world.ask(f"SET CLUSTER SETTING gc.ttl = '{world.ttl}s'")
         self.refill()
         self.compare()
+        world.prepare(world.oracle)
 
     def refill(self) -> None:
         """A table needs enough rows to be changed by jobs. A feature's constraint may refuse them."""

@@ -10,7 +10,7 @@ import psycopg
 from cluster import Database
 from faults import Fault, State, difference, sqlstate
 
-ORDERS_MAX = 150
+ORDERS_MAX = 200
 
 
 class Outcome(Enum):
@@ -28,6 +28,8 @@ class Transaction:
     statements: list[tuple[str, str | None]] = field(default_factory=list)
     outcome: Outcome = Outcome.COMMITTED
     error: str = ""
+    # PostgreSQL must refuse it with the same SQLSTATE.
+    is_exact: bool = False
     # It took effect between these times. Meridian's commit wait puts its timestamp between them too.
     began: float = field(default_factory=time.monotonic)
     ended: float = 0
@@ -94,6 +96,12 @@ def refusal(db: Database, transaction: Transaction) -> str:
     return ""
 
 
+def is_refused(db: Database, transaction: Transaction) -> bool:
+    """A statement may break several rules, and each server names the one that it checks first."""
+    state = refusal(db, transaction)
+    return state == transaction.error[:5] if transaction.is_exact else bool(state)
+
+
 def widened(refused: Transaction, order: list[Transaction]) -> Transaction:
     """A change that has no timestamp may have taken effect before its place in `order`, and caused the refusal."""
     ends = [each.ended for each in order if not each.timestamp and each.began < refused.ended]
@@ -103,15 +111,14 @@ def widened(refused: Transaction, order: list[Transaction]) -> Transaction:
 def check_order(db: Database, order: list[Transaction], refused: list[Transaction]) -> None:
     doubted = [(each, places(order, widened(each, order))) for each in refused]
     for place, transaction in enumerate([*order, Transaction("root")]):
-        # A statement may break several rules, and each server names the one that it checks first.
-        doubted = [(each, at) for each, at in doubted if place not in at or not refusal(db, each)]
+        doubted = [(each, at) for each, at in doubted if place not in at or not is_refused(db, each)]
         try:
             if wrong := run(db, transaction):
                 raise Fault("answer", wrong)
         except psycopg.Error as error:
             raise Fault(f"acceptance {sqlstate(error)}", f"PostgreSQL says {error} to {transaction}") from None
     for transaction, _ in doubted:
-        raise Fault(f"refusal {transaction.error[:5]}", f"PostgreSQL accepts {transaction}")
+        raise Fault(f"refusal {transaction.error[:5]}", f"PostgreSQL does not refuse so: {transaction}")
 
 
 def replay(db: Database, history: list[Transaction], present: State, read: Callable[[], State]) -> None:

@@ -84,6 +84,7 @@ class Round:
     def midway(self) -> Iterator[Clients]:
         """The body runs once a job of the change has reached the round's stage, at the change's cue, or at its end."""
         world = self.world
+        world.is_watched = True
         self.brake(True)
         # Nodes learn of a setting within a second.
         time.sleep(1)
@@ -92,7 +93,7 @@ class Round:
             gives_cue = world.features[self.feature].gives_cue
             while not (world.is_cued if gives_cue else jobs) and not wait([change], 0.1).done:
                 jobs = world.ask(f"SELECT kind, phase, rows_done {OPEN_JOBS} AND {self.stage}")
-            wait([change], self.delay)
+            wait([change], 0 if gives_cue else self.delay)
             world.note(f"the event meets {jobs or 'no job'}")
             world.has_met_a_job = bool(jobs)
             try:

@@ -58,6 +58,25 @@ BALLAST = [
 ]
 CONTENTS = """SELECT concat_ws(' ', count(*), sum(id), sum(hashtext(filler))) FROM ballast
               UNION ALL SELECT encode(lo_get(oid), 'escape') FROM pg_largeobject_metadata"""
+OURS = "relnamespace = 'public'::regnamespace"
+RELATIONS = f"(SELECT oid FROM pg_class WHERE {OURS} AND relkind IN ('r', 'p', 'v', 'm'))"
+SCHEMA = f"""
+    SELECT concat_ws(' ', attrelid::regclass, rank() OVER (PARTITION BY attrelid ORDER BY attnum), attname,
+                     format_type(atttypid, atttypmod), attnotnull, atthasdef, attgenerated)
+      FROM pg_attribute
+     WHERE attrelid IN {RELATIONS} AND attnum > 0 AND NOT attisdropped AND attname <> 'meridian_region'
+    UNION ALL SELECT concat_ws(' ', conrelid::regclass, conname, contype, condeferrable, convalidated)
+      FROM pg_constraint WHERE conrelid IN {RELATIONS} AND conparentid = 0
+    UNION ALL SELECT concat_ws(' ', indrelid::regclass, indexrelid::regclass, indisunique, indisvalid, indnatts)
+      FROM pg_index WHERE indrelid IN {RELATIONS}
+    UNION ALL SELECT concat_ws(' ', tgrelid::regclass, tgname) FROM pg_trigger WHERE NOT tgisinternal
+    UNION ALL SELECT proname::text FROM pg_proc WHERE pronamespace = 'public'::regnamespace
+    UNION ALL SELECT concat_ws(' ', relname, relkind) FROM pg_class WHERE {OURS}"""
+
+
+def expand(random: Random, template: str) -> str:
+    """`{a|b}` is one of a and b."""
+    return re.sub(r"\{([^}]*)}", lambda choices: random.choice(choices[1].split("|")), template)
 
 
 class Shop:
@@ -75,7 +94,7 @@ class Shop:
         return self.spell(text, Random(0), table)
 
     def spell(self, template: str | Sql, random: Random, table: str = "", owner: int = WRITERS) -> Sql:
-        """`{a|b}` is one of a and b. The words below begin with @, and keep their values throughout a template."""
+        """Expands the template. The words below begin with @, and keep their values throughout a template."""
         table = table or random.choices(TABLES, TABLE_WEIGHTS)[0]
         tenant, value = random.randrange(owner, TENANTS, OWNERS), str(random.randrange(1000))
         words = {
@@ -93,8 +112,6 @@ class Shop:
 
         def fill_in(text: str) -> str:
             # Both spellings draw the same sequence, so their choices correspond.
-            chooser = Random(choices)
-            text = re.sub(r"\{([^}]*)}", lambda found: chooser.choice(found[1].split("|")), text)
-            return re.sub(r"@([a-z]+)", lambda found: words[found[1]], text)
+            return re.sub(r"@([a-z]+)", lambda found: words[found[1]], expand(Random(choices), text))
 
         return replace(sql, text=fill_in(sql.text), postgres=fill_in(sql.for_postgres))

@@ -1,29 +1,41 @@
 """The servers of one seed, and the ways in which changes and events speak to them."""
 
+import itertools
+import os
+import re
 import time
-from collections.abc import Callable
-from contextlib import ExitStack
-from dataclasses import dataclass
+from collections import Counter
+from collections.abc import Callable, Iterator
+from contextlib import ExitStack, contextmanager
+from dataclasses import dataclass, replace
+from datetime import UTC, datetime, timedelta
 from pathlib import Path
 from random import Random
 from typing import TYPE_CHECKING, Any, TypeVar
 
 import psycopg
-from cluster import DATABASE, OWNER, PATIENCE_SECONDS, Cluster, Database
-from faults import IN_DOUBT, PASSING, REFUSALS, UNSUPPORTED, Fault, State, described, sqlstate
+from cluster import DATABASE, OWNER, PATIENCE_SECONDS, SECOND_POSTGRES, Cluster, Database
+from faults import IN_DOUBT, PASSING, REFUSALS, UNSUPPORTED, Fault, State, described, expect_equal, sqlstate
 from feature import Feature, Sql, features
-from pairs.pair import until
+from pairs.pair import run, until
 from replay import Outcome, Transaction
 from servers.meridian import SQL
-from shop import TABLES, Shop
+from servers.postgres import PROGRAMS, Postgres
+from shop import SCHEMA, TABLES, Shop
 
 if TYPE_CHECKING:
     from plan import Plan
     from stream import Stream
 
 T = TypeVar("T")
+POSTGRES_BIN = os.environ.get("POSTGRES_BIN", PROGRAMS)
+# The version of the second PostgreSQL. The replay's is always 15.
+VERSION = 18 if "POSTGRES_BIN" in os.environ and ") 18" in run(f"{POSTGRES_BIN}/postgres", "--version") else 15
 # A schedule never ends, and a cleanup may wait for `gc.ttl`.
 OPEN_JOBS = "FROM meridian.jobs WHERE finished IS NULL AND kind NOT IN ('schedule', 'clean')"
+LONE_CHANGE = re.compile(r"(ALTER TABLE|CREATE (UNIQUE )?INDEX|DROP INDEX) [^;]*")
+MARKS = itertools.count()
+ASYNCHRONOUSLY = "SET schema_change_mode = 'async'"
 
 
 @dataclass(frozen=True)
@@ -67,7 +79,8 @@ class World:
         self.node = self.random.choice(sorted(self.cluster.awake))
         # The node that the event strikes, if it strikes one.
         self.victim = self.node
-        self.is_cued = False
+        # An event waits for the change, which may give it a cue.
+        self.is_watched = self.is_cued = False
         # Tables that were dropped. A stream does not tell of that.
         self.replaced: set[str] = set()
         self.has_met_a_job = False
@@ -77,10 +90,19 @@ class World:
         (self.folder / name).mkdir()
         return self.folder / name
 
-    def new_cluster(self, offset: int, nodes: int) -> Cluster:
+    def new_cluster(self, offset: int, nodes: int, binary: str = "") -> Cluster:
         cluster = self.stack.enter_context(Cluster(self.port + offset, ["us"] * nodes, self.plan.variants))
+        cluster.binaries = [binary or cluster.binary] * nodes
         cluster.form()
         return cluster
+
+    @contextmanager
+    def second_postgres(self) -> Iterator[int]:
+        """Yields the port of a new server, for what the replay cannot follow."""
+        settings = "fsync=off", "shared_buffers=64MB", "wal_level=logical", "wal_retrieve_retry_interval=200ms"
+        with Postgres(POSTGRES_BIN) as postgres:
+            postgres.start(self.port + SECOND_POSTGRES, *settings)
+            yield self.port + SECOND_POSTGRES
 
     def exchange_roles(self) -> None:
         assert self.standby
@@ -141,6 +163,10 @@ class World:
 
         return self.patiently(" ".join(text.split()[:2]).split("(")[0].lower(), work, database, cluster)
 
+    def prepare(self, db: Database) -> None:
+        for text in (text for feature in self.features.values() for text in feature.prepared):
+            db.execute(text)
+
     def now(self) -> str:
         return str(self.ask("SELECT now()::text")[0][0])
 
@@ -159,10 +185,12 @@ class World:
     def do(self, template: str | Sql, table: str = "") -> bool:
         """Makes a change that PostgreSQL will replay. Returns `True` if it has certainly taken effect."""
         sql = self.shop.spell(template, self.random, table)
-        transaction = Transaction(user_of(sql))
+        transaction = Transaction(user_of(sql), is_exact=sql.is_exact)
         transaction.statements = [(sql.for_postgres, None)] if sql.for_postgres else []
         is_in_doubt = False
-        while error := self.send(sql, transaction.user):
+        is_lone = LONE_CHANGE.fullmatch(sql.text) and not (sql.setting or sql.insists)
+        is_followed = self.plan.follows_jobs and self.moments and is_lone
+        while error := (self.follow if is_followed else self.send)(sql, transaction.user):
             state = sqlstate(error)
             if is_in_doubt and state == sql.if_repeated:
                 break
@@ -173,6 +201,8 @@ class World:
                 transaction.outcome, transaction.error = Outcome.REFUSED, described(error)
                 break
             self.tolerate(error, "change", since=transaction.began)
+            if is_followed and state in ("57014", "58000"):
+                return False
             if state.startswith(IN_DOUBT):
                 is_in_doubt = True
                 self.outwait_changes()
@@ -190,6 +220,31 @@ class World:
         self.record(transaction)
         return transaction.outcome is Outcome.COMMITTED
 
+    def follow(self, sql: Sql, user: str) -> psycopg.Error | None:
+        """Sends a lone change by any method. If its client hears no outcome, that of its job counts."""
+        mark, then = f"/* {next(MARKS)} */", datetime.now(UTC) + timedelta(seconds=self.random.uniform(0.2, 1.5))
+        waited = replace(sql, text=sql.text.replace(" ", f" {mark} ", 1))
+        scheduled = replace(waited, text=f"{waited.text} AT TIMESTAMP '{then}'")
+        deferred = [replace(waited, setting=ASYNCHRONOUSLY), scheduled]
+        sent = self.random.choice([waited] * 3 + deferred)
+        error = self.send(sent, user)
+        if "is no time to come" in str(error):
+            return self.follow(sql, user)
+        if sqlstate(error).startswith(("08", "40003", "57P")) if error else sent in deferred:
+            self.outwait_changes()
+            jobs = f"FROM meridian.jobs WHERE kind <> 'clean' AND strpos(description, '{mark}') > 0"
+            for state, message in self.ask(f"SELECT state, error {jobs} ORDER BY job_id DESC LIMIT 1"):
+                self.note(f"  its job has {state}: {message}")
+                code = re.findall(r" \(([0-9A-Z]{5})\)", message)[0] if state == "failed" else "57014"
+                return None if state == "succeeded" else psycopg.errors.lookup(code)(message)
+        return error
+
+    def check_other_nodes(self, db: Database) -> None:
+        """A change that was answered is in force everywhere."""
+        with self.cluster.connect(node=(self.node + 1) % len(self.cluster.nodes)) as other:
+            found, expected = (Counter(line for (line,) in each.execute(SCHEMA)) for each in (other, db))
+        expect_equal("other node", {"schema": expected}, {"schema": found})
+
     def send(self, sql: Sql, user: str) -> psycopg.Error | None:
         texts = sql.text.split("; ") if "$$" not in sql.text else [sql.text]
         self.note(f"node {self.node}: {sql.text}")
@@ -198,6 +253,9 @@ class World:
                 db.execute("SET application_name = 'change'")
                 for text in filter(None, [sql.setting, *(["BEGIN", *texts, "COMMIT"] if texts[1:] else texts)]):
                     db.execute(text)
+                is_answered = not sql.setting and "AT TIMESTAMP" not in sql.text
+                if self.plan.follows_jobs and self.moments and is_answered and not self.errors:
+                    self.check_other_nodes(db)
         except psycopg.Error as error:
             self.note(f"  {described(error)}")
             return error

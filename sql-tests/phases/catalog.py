@@ -129,6 +129,7 @@ def scripts(server: Path) -> Iterator[Phase]:
     yield in_ci(vary("SQL files under their deals", '--turn "${MERIDIAN_DEAL:-0}"'))
     replay = "hunt --port $port --no-shrinking --replay sql-tests/hunt/plans"
     yield in_ci(drill("the hunt's plan for families", f"{replay}/families.json", 0.8))
+    yield in_ci(drill("the hunt's plan for alterations", f"{replay}/alterations.json", 0.8))
     own_tests = "PYTHONPATH=benches:sql-tests/power /usr/bin/python3 -B -m unittest discover -s sql-tests/hunt"
     yield Phase("the hunt's own tests", CI, own_tests, 0.2)
     yield in_ci(drill("losses of power", "power --port $port --losses 3", 0.8))
@@ -136,7 +137,7 @@ def scripts(server: Path) -> Iterator[Phase]:
     yield in_ci(drill("tutorial", "tutorial", 0.4, ["docs/start/tutorial.md"]))
 
     yield Phase("build of 0.5", DRILLS, "sql-tests/release-before", SPARE)
-    yield drill("rolling upgrade", 'upgrade "$(sql-tests/release-before)"', 0.6, after=["build of 0.5"])
+    yield drill("rolling upgrade", f"{replay}/upgrade.json", 0.8, after=["build of 0.5"])
     damaged = 'damaged "$(sql-tests/release-before)"'
     yield drill("what 0.5 has damaged", damaged, 0.6, ["docs/reference/differences.md"], after=["build of 0.5"])
     # The last release that knows no encryption must refuse an encrypted folder, and an encrypted backup.
@@ -149,17 +150,17 @@ def scripts(server: Path) -> Iterator[Phase]:
     # A release cannot vary its thresholds, so this takes the demo build.
     yield Phase("all variants", DRILLS, 'make variants A="--port $port"', 1, minutes_max=600)
     yield drill("the hunt's plan for operators", f"{replay}/operators.json", 0.8)
+    yield drill("the hunt's long plan for alterations", f"{replay}/alterations-long.json", 0.8)
     yield drill("the hunt's plan for archives", f"{replay}/archives.json", 1)
     drivers = drill("five drivers under contention", "drivers", 1)
     yield replace(drivers, programs=[server, server.with_name("bank")])
     yield drill("packages", "dist", 0.8, ["docs/start/tutorial.md", "docs/develop/testing.md"])
     yield drill("the standby's page", "standby", 0.4, ["docs/operate/standby.md"])
     yield drill("losses of power without the log's syncs", "power --port $port --without-log-syncs", 0.8)
-    yield drill("random migrations", "blocks --port $port 1 20", 0.6)
-    yield drill("random migrations in a family", "blocks --families --port $port 1 8", 0.6)
+    yield drill("random migrations", f"{replay}/blocks.json", 0.6)
     yield drill("random interleavings", "interleavings --port $port 1 200", 0.5)
     yield drill("jobs and their neighbours", "rivals --port $port 1 30", 0.6)
-    yield drill("recipes beside an open writer", "recipes --port $port 1 42", 0.4)
+    yield drill("recipes beside an open writer", f"{replay}/recipes.json", 0.4)
     yield drill("each region away", "absences $port", 0.8)
     yield drill("a region lost for good", "lost-region $port", 0.5)
     yield drill("the hunt's plan for streams", f"{replay}/streams.json", 0.8)

@@ -23,7 +23,6 @@ mod routes;
 mod score;
 mod sites;
 mod skips;
-mod soak;
 pub mod standby_drill;
 
 pub use cached::run_file_cached;
@@ -35,4 +34,3 @@ pub use routes::{Relay, Route};
 pub use score::{Score, score_file};
 pub use sites::Sites;
 pub use skips::{skip, skip_outside_data};
-pub use soak::{objects, soak};

@@ -5,7 +5,6 @@ their own, which PostgreSQL does not replay.
 """
 
 import itertools
-import subprocess
 import time
 from collections import Counter
 from collections.abc import Iterator
@@ -18,11 +17,11 @@ from typing import Any
 
 import copies
 import psycopg
-from cluster import PATIENCE_SECONDS, RESTORED, Cluster
+from cluster import RESTORED, Cluster
 from faults import Fault, State, expect_equal
 from feature import Feature, Sql
-from servers.meridian import SQL
 from shop import BALLAST, CONTENTS
+from workloads import running
 from world import World
 
 VAULT = "vault"
@@ -82,31 +81,16 @@ class Archive:
     @contextmanager
     def under_load(self) -> Iterator[None]:
         """Receipts are written, the bank's history must be strictly serializable, and the poller must miss no row."""
-        cluster, history, stopped = self.world.cluster, str(self.world.folder / "bank.edn"), Event()
-        urls = ",".join(f"postgresql://root@{cluster.at(SQL, node)}/{VAULT}" for node in cluster.nodes)
-
-        def run(check: str, *words: str) -> None:
-            line = [cluster.binary, *words]
-            done = subprocess.run(line, capture_output=True, text=True, timeout=3 * PATIENCE_SECONDS)
-            if done.returncode:
-                raise Fault(check, (done.stdout + done.stderr)[-2000:])
-
-        workloads = {"bank": ["--history", history], "poller": []}
-        for name in workloads:
-            run(name, "workload", "init", name, "--url", urls)
-        options = ["--url", urls, "--clients", "3", "--duration", f"{LOAD_SECONDS}s"]
-        with ThreadPoolExecutor() as pool:
-            loads = [pool.submit(run, name, "workload", "run", name, *options, *own) for name, own in workloads.items()]
-            loads.append(pool.submit(self.write_receipts, stopped))
+        stopped = Event()
+        with running(self.world, VAULT, ["bank", "poller"], LOAD_SECONDS), ThreadPoolExecutor() as pool:
+            receipts = pool.submit(self.write_receipts, stopped)
             try:
                 # Writes go on for longer than the second that the restore goes back.
                 time.sleep(3)
                 yield
             finally:
                 stopped.set()
-            for load in loads:
-                load.result()
-        run("history", "check", history)
+            receipts.result()
 
     def back_up(self) -> None:
         self.run_job(f"BACKUP INTO {self.chain}")

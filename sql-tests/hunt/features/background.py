@@ -2,10 +2,9 @@
 
 from feature import Feature, Sql
 from pairs.pair import until
-from world import World
+from world import ASYNCHRONOUSLY, World
 
 IN_BATCHES = "SET autocommit_dml_mode = 'partitioned_non_atomic'"
-ASYNCHRONOUSLY = "SET schema_change_mode = 'async'"
 EXPIRY = "ttl_expiration_expression = 'expires', ttl_job_cron = '1 seconds'"
 
 

@@ -10,7 +10,6 @@ from cluster import DATABASE
 from faults import expect_equal
 from feature import Feature, Sql
 from pairs.pair import until
-from servers.meridian import SQL
 from shop import BOOKS, TABLES
 from stream import Stream
 from world import World
@@ -48,14 +47,11 @@ def check_plugins(world: World) -> None:
 
 
 def check_subscription(world: World) -> None:
-    cluster = world.cluster
     if len(world.moments) == 1:
         world.ask("CREATE DATABASE mirror")
         for statement in (text for text in BOOKS if text.startswith("CREATE")):
             world.ask(statement, database="mirror")
-        hosts = ",".join("127.0.0.1" for _ in cluster.nodes)
-        ports = ",".join(str(cluster.port + SQL + node) for node in cluster.nodes)
-        source = f"host={hosts} port={ports} user=root dbname={DATABASE}"
+        source = world.cluster.address(DATABASE)
         world.ask(f"CREATE SUBSCRIPTION mirror CONNECTION '{source}' PUBLICATION books", database="mirror")
 
     def books(database: str) -> dict[str, object]:

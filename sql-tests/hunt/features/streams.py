@@ -11,7 +11,6 @@ databases of their own. Then three things must hold:
 """
 
 import itertools
-import os
 import random
 import select
 import time
@@ -21,19 +20,17 @@ from contextlib import ExitStack, closing
 from functools import partial
 
 import psycopg
-from cluster import PATIENCE_SECONDS, PUBLISHER, Database, connect
+from cluster import PATIENCE_SECONDS, Database, connect
 from copies import lines
 from faults import UNSUPPORTED, Fault, described, expect_equal
 from feature import Feature
-from pairs.pair import run, until
+from pairs.pair import until
 from servers.meridian import SQL
-from servers.postgres import PROGRAMS, Postgres
 from stream import Message
-from world import World
+from world import VERSION, World
 
 TRANSACTIONS = 50
-POSTGRES_BIN = os.environ.get("POSTGRES_BIN", PROGRAMS)
-IS_18 = "POSTGRES_BIN" in os.environ and ") 18" in run(f"{POSTGRES_BIN}/postgres", "--version")
+IS_18 = VERSION == 18
 TABLES = ["parent", "child", "heap", "parted"]
 SPARE = ["x0", "x1", "x2"]
 PARTITIONS = """
@@ -271,14 +268,12 @@ def run_in_step(publication: str, world: World) -> None:
     source, copy = (f"{name}{len(world.log)}" for name in ("source", "copy"))
     # The client's node is spared, so no event excuses an error. PostgreSQL's subscriber begins at the victim.
     victim, spared = (cluster.port + SQL + node % len(cluster.nodes) for node in (world.victim, world.victim + 1))
-    ports = [world.port + PUBLISHER, spared]
     with ExitStack() as stack:
-        settings = "fsync=off", "shared_buffers=64MB", "wal_level=logical", "wal_retrieve_retry_interval=200ms"
-        stack.enter_context(Postgres(POSTGRES_BIN)).start(ports[0], *settings)
+        ports = [stack.enter_context(world.second_postgres()), spared]
         for port, database in itertools.product(ports, [source, copy]):
             with connect(port, database="postgres") as db:
                 db.execute(f"CREATE DATABASE {database}")
-                db.execute(f"ALTER DATABASE {database} SET meridian.postgres_version = {18 if IS_18 else 15}")
+                db.execute(f"ALTER DATABASE {database} SET meridian.postgres_version = {VERSION}")
         sources, copies = ([stack.enter_context(connect(p, database=name)) for p in ports] for name in (source, copy))
         for db in sources:
             db.execute(f"{SOURCE} CREATE PUBLICATION p {publication}")

@@ -13,6 +13,8 @@ FEATURE = Feature(
     changes=[
         "CREATE OR REPLACE VIEW cheap AS SELECT tenant, id, body FROM {orders|notes}",
         "DROP VIEW cheap; CREATE VIEW cheap AS SELECT tenant, id, body FROM @t",
+        "DROP VIEW IF EXISTS summary;"
+        " CREATE VIEW summary AS SELECT t.{tenant|id}, count(*) FROM tenants t JOIN orders USING (tenant) GROUP BY 1",
         "REFRESH MATERIALIZED VIEW {|CONCURRENTLY }totals",
     ],
 )

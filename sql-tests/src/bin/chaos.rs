@@ -13,8 +13,6 @@
 //! chaos failover [ROUNDS] time without writes after SIGKILL of the leader; status 1 beyond two lease lengths
 //! chaos drain [ROUNDS]    the longest gap between writes while their leader is drained
 //! chaos moves [ROUNDS] [SEED]    replicas move while nodes die and restart; panics when a living node can't write
-//! chaos schema [CHANGES] [SEED]  so many random schema changes under load, with kills; panics when anything is wrong
-//! chaos objects [CHANGES] [SEED] the same of foreign keys, sequences, views and roles
 //! ```
 
 #![allow(clippy::unwrap_used, reason = "a developer's tool")]
@@ -26,18 +24,10 @@ use meridian_sql_tests::chaos::{
     FAILOVER_BOUND, FAULTS, Fault, NETWORK_FAULTS, drains, failover, isolation, moves, run,
 };
 use meridian_sql_tests::standby_drill::{self, Change};
-use meridian_sql_tests::{
-    Cluster, ClusterKind, Sites, available_drill, growth, objects, outages, regions_drill, soak,
-};
+use meridian_sql_tests::{Cluster, ClusterKind, Sites, available_drill, growth, outages, regions_drill};
 
 /// At least as long are the workloads run under faults.
 const CHAOS: Duration = Duration::from_secs(300);
-
-/// Schema changes before the tables are made anew.
-const CHANGES_OF_A_ROUND: u64 = 25;
-
-/// Rows of the table that most of them are about.
-const ROWS: i64 = 40_000;
 
 #[tokio::main(flavor = "multi_thread", worker_threads = 2)]
 async fn main() -> ExitCode {
@@ -127,25 +117,13 @@ async fn main() -> ExitCode {
             summary("time until all others write", &times);
             ExitCode::SUCCESS
         }
-        Some("schema") => {
-            schema(number.unwrap_or(200), numbers.get(1).copied().unwrap_or(1)).await;
-            ExitCode::SUCCESS
-        }
-        Some("objects") => {
-            let (changes, seed) = (number.unwrap_or(100), numbers.get(1).copied().unwrap_or(1));
-            let mut cluster = Cluster::start(ClusterKind::Processes, "objects").await.without_limit();
-            let wrong = objects(&mut cluster, seed, changes).await;
-            assert!(wrong.is_empty(), "something is WRONG: {wrong:#?}");
-            println!("{changes} changes under load: nothing wrong was seen");
-            ExitCode::SUCCESS
-        }
         _ => {
             eprintln!(
                 "usage: chaos run [SEED] | chaos network [SEED] | chaos failover [ROUNDS] | chaos drain [ROUNDS] | \
                  chaos growth [MB] [SEED] | chaos standby [CHANGES] [SEED] [NODES] | \
                  chaos available [ROUNDS] [SEED] | chaos cut-off [SECONDS] [SEED] | \
                  chaos outages [MIXES] [SEED] | chaos regions [SEED] | \
-                 chaos moves [ROUNDS] [SEED] | chaos schema [CHANGES] [SEED] | chaos objects [CHANGES] [SEED]"
+                 chaos moves [ROUNDS] [SEED]"
             );
             ExitCode::from(2)
         }
@@ -168,25 +146,6 @@ async fn workloads(cluster: &mut Cluster, faults: &[Fault], first: u64) -> ExitC
     wrong.iter().for_each(|w| println!("WRONG: {w}"));
     println!("{}", if wrong.is_empty() { "nothing wrong was seen" } else { "something is WRONG" });
     ExitCode::from(u8::from(!wrong.is_empty()))
-}
-
-/// Schema changes under load, with new tables every now and then, so that histories stay short.
-async fn schema(changes: u64, seed: u64) {
-    let mut cluster = Cluster::start(ClusterKind::Processes, "schema").await.without_limit();
-    let begun = Instant::now();
-    let mut made = 0;
-    for round in 0.. {
-        let some = CHANGES_OF_A_ROUND.min(changes - made);
-        if some == 0 {
-            break;
-        }
-        println!("seed {}: {some} changes", seed + round);
-        let wrong = soak(&mut cluster, seed + round, some, ROWS).await;
-        // A panic keeps the logs and the data.
-        assert!(wrong.is_empty(), "something is WRONG: {wrong:#?}");
-        made += some;
-    }
-    println!("{made} schema changes under load in {:.0?}: nothing wrong was seen", begun.elapsed());
 }
 
 /// Changes of role between two sites. The seed also chooses the first change.

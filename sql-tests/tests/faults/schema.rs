@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
-use meridian_sql_tests::{Cluster, ClusterKind, connect, eventually, objects, soak};
+use meridian_sql_tests::{Cluster, ClusterKind, connect, eventually};
 
 use super::bank::single_i64;
 
@@ -98,21 +98,4 @@ async fn schema_changes_survive_their_node() {
         let client = connect(&cluster.url(node)).await.unwrap();
         client.query("SELECT meridian.check_table('t')", &[]).await.unwrap();
     }
-}
-
-/// Random schema changes under load, some of them cancelled, paused, or with a node killed meanwhile: after each one
-/// everything agrees at one timestamp, and at the end nothing acknowledged is lost.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn schema_changes_under_load_leave_everything_right() {
-    let mut cluster = Cluster::start(ClusterKind::Processes, "soak").await;
-    let wrong = soak(&mut cluster, 1, 12, 2_000).await;
-    assert!(wrong.is_empty(), "{wrong:#?}");
-}
-
-/// Foreign keys, sequences, views and roles change while writers use them and nodes are killed.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn objects_change_under_load() {
-    let mut cluster = Cluster::start(ClusterKind::Processes, "objects").await;
-    let wrong = objects(&mut cluster, 1, 15).await;
-    assert!(wrong.is_empty(), "{wrong:#?}");
 }

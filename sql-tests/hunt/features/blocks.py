@@ -1,28 +1,40 @@
-"""One migration beside three writers, step by step, and the rules for what each session may be told."""
+"""Random migrations in blocks, with three sessions' writes between all their steps (M-2 to M-5).
 
+No session may see a part of a block, or fail because of one without need.
+"""
+
+import itertools
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
+from contextlib import closing
 from random import Random
 
+import migrations
 import psycopg
-import statements
-from replay import Database, effective, reset, schema_of
-from sessions import LOST, SUCCESS, Session, Statement, Transaction
+import stepping
+from cluster import Database
+from faults import OF_OUTAGES, Fault
+from feature import Feature
+from pairs.pair import until
+from stepping import LOST, STEPS, SUCCESS, Order, Session, Statement, Transaction, effective, reset, schema_of
+from world import World
 
+MIGRATIONS = 5
+OPEN_CHANGES = "SELECT FROM meridian.schema_changes WHERE state !~ 'succeeded|failed|cancelled'"
 # The other sessions go on if a statement takes longer than this.
 PATIENCE_SECONDS = 0.04
 ENDINGS = ["commit"] * 7 + ["rollback", "cancel", "terminate"]
 DEADLOCK, SERIALIZATION = "40P01", "40001"
 
 
-def migration(random: Random, oracle: Database, schema: list[str]) -> list[str]:
+def migration(random: Random, oracle: Database, schema: str) -> list[str]:
     """Statements that PostgreSQL runs one after the other without an error."""
     reset(oracle, schema)
     chosen: list[str] = []
     wanted = random.randint(1, 5)
     with oracle.transaction(force_rollback=True):
         while wanted:
-            recipe = statements.change(random, schema)
+            recipe = migrations.change(random, schema)
             if random.random() < 0.12:
                 recipe = ["SAVEPOINT s", *recipe, "ROLLBACK TO s"]
             try:
@@ -35,17 +47,32 @@ def migration(random: Random, oracle: Database, schema: list[str]) -> list[str]:
     return chosen
 
 
-class Play:
-    """The migration runs at the last URL. `kill` ends that node and starts it again."""
+def interleave(db: Database, random: Random, schema: str) -> list[str]:
+    """Puts the tables into a family. May return a first statement for the migration, which adds or removes one."""
+    tables = ["p", "c"] if "PARTITION BY" in schema else ["p", "c", "t"]
+    last, clause = tables[-1], random.choice(["", "", "INTERLEAVE IN p", "NO INTERLEAVE"])
+    if clause.startswith("INTERLEAVE"):
+        tables.pop()
+    for table in tables:
+        db.execute(f"ALTER TABLE {table} SET INTERLEAVE IN p")
+    assert {name for (name,) in db.execute("SELECT table_name FROM meridian.families")} == set(tables)
+    return [f"ALTER TABLE {last} SET {clause}"] if clause else []
 
-    def __init__(self, random: Random, urls: list[str], kill: Callable[[], None] | None) -> None:
-        self.random, self.kill = random, kill
-        self.ending = "kill" if kill else random.choice(ENDINGS)
-        self.observer = psycopg.connect(urls[0], autocommit=True, prepare_threshold=None)
+
+class Play:
+    """The migration runs at the node that an event strikes, and the other sessions are spared."""
+
+    def __init__(self, world: World, random: Random) -> None:
+        self.world, self.random = world, random
+        self.ending = "event" if world.is_watched else random.choice(ENDINGS)
+        self.has_outage = bool(set(world.errors) & set(OF_OUTAGES))
+        spared = [node for node in world.cluster.nodes if node != world.victim]
+        self.observer = world.cluster.connect(database=STEPS, node=spared[0])
         self.old_schema = schema_of(self.observer)
-        self.tool = Session(urls[-1])
-        self.writers = [Session(random.choice(urls[:-1] if kill else urls)) for _ in range(statements.OWNERS - 1)]
-        self.levels = [random.choice(statements.LEVELS) for _ in self.writers]
+        self.tool = Session(world, world.victim)
+        nodes = spared if self.has_outage else world.cluster.nodes
+        self.writers = [Session(world, random.choice(nodes)) for _ in range(migrations.OWNERS - 1)]
+        self.levels = [random.choice(migrations.LEVELS) for _ in self.writers]
         for writer, level in zip(self.writers, self.levels, strict=True):
             writer.db.execute(f"SET default_transaction_isolation = '{level}'")
         self.block = Transaction("migration")
@@ -67,13 +94,13 @@ class Play:
                 writer.send(f"INSERT INTO done VALUES ('{writer.transactions[-1].name}')")
             elif self.random.random() < 0.15:
                 writer.send("ROLLBACK TO s" if "SAVEPOINT s" in sent else "SAVEPOINT s")
-            elif self.random.random() < 0.4 and (sequel := statements.sequel(self.random, sent[-1])):
+            elif self.random.random() < 0.4 and (sequel := migrations.sequel(self.random, sent[-1])):
                 writer.send(sequel)
             else:
-                writer.send(statements.request(self.random, owner))
+                writer.send(migrations.request(self.random, owner))
         elif may_begin:
             writer.transactions.append(Transaction(f"writer {owner}.{len(writer.transactions)}"))
-            writer.send("BEGIN" if self.random.random() < 0.6 else statements.request(self.random, owner))
+            writer.send("BEGIN" if self.random.random() < 0.6 else migrations.request(self.random, owner))
         writer.is_busy(PATIENCE_SECONDS)
 
     def others_write(self, most: int = 4) -> None:
@@ -89,23 +116,25 @@ class Play:
 
     def interrupt(self, process: int) -> None:
         time.sleep(self.random.random() ** 2 * 0.3)
-        if self.kill:
-            self.kill()
+        if self.ending == "event":
+            self.world.is_cued = True
+            # The event looks for its cue ten times a second.
+            time.sleep(0.2)
         else:
             self.observer.execute(f"SELECT pg_{self.ending}_backend({process})")
 
     def run(self, changes: list[str]) -> None:
         process = self.tool.db.execute("SELECT pg_backend_pid()").fetchall()[0][0]
-        begin = f"BEGIN ISOLATION LEVEL {self.random.choice(statements.LEVELS)}"
+        begin = f"BEGIN ISOLATION LEVEL {self.random.choice(migrations.LEVELS)}"
         steps = [begin, *changes, "INSERT INTO done VALUES ('migration')"]
         steps.append("ROLLBACK" if self.ending == "rollback" else "COMMIT")
-        interrupted = self.random.randrange(1, len(steps)) if self.ending in ("cancel", "terminate", "kill") else None
+        interrupted = self.random.randrange(1, len(steps)) if self.ending not in ("commit", "rollback") else None
         self.others_write(8)
         for number, text in enumerate(steps):
             if self.tool.db.broken:
                 break
             if (seen := schema_of(self.observer)) != self.old_schema:
-                self.faults.append(f"M-3: before {text}, others see {seen ^ self.old_schema}")
+                self.faults.append(f"M-3: before {text}, others see {set(seen) ^ set(self.old_schema)}")
             has_failed = self.tool.has_failed()
             if text == "COMMIT" and not self.may_lock():
                 self.check_that_writers_go_on()
@@ -133,7 +162,7 @@ class Play:
         for statement in self.block.statements:
             allowed = [SUCCESS, DEADLOCK, *{"cancel": ["57014"], "terminate": ["57P01", LOST]}.get(self.ending, [])]
             # Writers may have added rows that the change can't take.
-            if not self.kill and statement.state not in allowed and not statement.state.startswith("23"):
+            if not self.has_outage and statement.state not in allowed and not statement.state.startswith("23"):
                 yield f"the migration gets {statement.state} at {statement.text}"
         for writer, level in zip(self.writers, self.levels, strict=True):
             for transaction in writer.transactions:
@@ -152,12 +181,12 @@ class Play:
     def rule_against(self, statement: Statement, transaction: Transaction, level: str) -> str | None:
         is_after_commit = self.block.is_committed and (statement.answered or 0) > self.block.statements[-1].sent
         if statement.state.startswith("23"):
-            is_new = statement.constraint in statements.NEW_CONSTRAINTS or statement.state == "23502"
+            is_new = statement.constraint in migrations.NEW_CONSTRAINTS or statement.state == "23502"
             return "M-3" if is_new and not is_after_commit else None
         if statement.state == SERIALIZATION:
-            may_not_fit = any(statements.ODD in each.text for each in transaction.statements)
+            may_not_fit = any(migrations.ODD in each.text for each in transaction.statements)
             is_misled = is_after_commit and self.has_read_before(("USING old", "RENAME y TO u"), transaction)
-            is_excused = self.kill or may_not_fit or is_misled or self.may_lock()
+            is_excused = self.has_outage or may_not_fit or is_misled or self.may_lock()
             return "M-2" if level == "READ COMMITTED" and not is_excused else None
         return None if statement.state in (SUCCESS, DEADLOCK) else "M-2"
 
@@ -181,17 +210,52 @@ class Play:
         try:
             with self.observer.transaction(force_rollback=True):
                 self.observer.execute("SET LOCAL lock_timeout = '10s'")
-                self.observer.execute(f"UPDATE t SET b = b WHERE id = {statements.ROWS}")
+                self.observer.execute(f"UPDATE t SET b = b WHERE id = {migrations.ROWS}")
         except psycopg.errors.LockNotAvailable:
             self.faults.append("the block stops writers, and has not said so")
 
-    def history(self) -> Iterator[str]:
-        events = []
-        for session in (self.tool, *self.writers):
-            for each in session.transactions:
-                for statement in each.statements:
-                    end = f" at {each.timestamp}" if statement is each.statements[-1] and each.timestamp else ""
-                    events.append((statement, f"{each.name}: {statement.text} -> {statement.answer}{end}"))
-        for statement, line in sorted(events, key=lambda event: event[0].sent):
-            yield f"{statement.sent}..{statement.answered} {line}"
-        yield f"the writers' levels are {self.levels}, and the migration's notices {self.tool.notices}"
+    def orders(self) -> Iterator[Order]:
+        """Commit order. A transaction that was open at the block's commit may have any first part before the block."""
+        writers = sorted(self.committed_writers(), key=lambda writer: writer.timestamp or "")
+        if not self.block.is_committed:
+            yield [effective(writer) for writer in writers]
+            return
+        commit = self.block.statements[-1]
+        places = range(sum((w.statements[-1].answered or 0) < commit.sent for w in writers), len(writers) + 1)
+        timestamp = self.block.timestamp
+        for place in [sum((w.timestamp or "") < timestamp for w in writers)] if timestamp else places:
+            before, after = ([effective(writer) for writer in part] for part in (writers[:place], writers[place:]))
+            early = [sum(statement.sent < (commit.answered or 0) for statement in each) for each in after]
+            for cuts in itertools.product(*(range(count, -1, -1) for count in early)):
+                parts = [(each[:cut], each[cut:]) for each, cut in zip(after, cuts, strict=True)]
+                yield [*before, *(head for head, _ in parts), effective(self.block), *(tail for _, tail in parts)]
+
+
+def try_block(world: World, oracle: Database, random: Random) -> None:
+    is_in_family = random.random() < 0.3
+    schema = migrations.schema(random) + "; CREATE INDEX in_family ON t (id, a)" * is_in_family
+    changes = migration(random, oracle, schema)
+    with world.cluster.connect(database=STEPS) as db:
+        reset(db, schema)
+        changes = (interleave(db, random, schema) if is_in_family else []) + changes
+    with closing(Play(world, random)) as play:
+        world.note(f"{play.ending}, with writers at {play.levels}: {schema}")
+        try:
+            play.run(changes)
+        finally:
+            stepping.note_history(world, [play.tool, *play.writers])
+    if faults := [*play.faults, *play.wrong_errors()]:
+        raise Fault("block's rules", faults)
+    until("M-4: the migration's jobs end", lambda: not world.ask(OPEN_CHANGES, database=STEPS), 60)
+    if wrong := stepping.misfit(world, oracle, schema, play.orders()):
+        raise Fault("block", wrong)
+
+
+def try_blocks(world: World) -> None:
+    random = Random(world.random.random())
+    with stepping.new_databases(world) as oracle:
+        for _ in range(1 if world.is_watched else MIGRATIONS):
+            try_block(world, oracle, random)
+
+
+FEATURE = Feature(excludes=stepping.EXCLUDES, changes=[try_blocks], gives_cue=True)

@@ -17,12 +17,12 @@ from random import Random
 
 import neighbours
 import psycopg
+from cluster import Database
 from pairs.pair import until
-from replay import Database, schema_of
 from servers.group import sql
 from servers.meridian import Meridian
 from servers.postgres import Postgres
-from sessions import LOST, SUCCESS
+from stepping import LOST, SUCCESS, schema_of
 
 OPEN = "FROM meridian.jobs WHERE finished IS NULL AND kind NOT IN ('clean', 'schedule')"
 RELATIONS = "SELECT relname FROM pg_class WHERE relnamespace = 'public'::regnamespace AND relkind IN ('r', 'p', 'v')"
@@ -89,7 +89,7 @@ def migrate(url: str, change: str, method: str) -> str:
 
 
 def state_of(db: Database) -> set[str]:
-    lines = schema_of(db)
+    lines = set(schema_of(db))
     for (name,) in db.execute(RELATIONS).fetchall():
         try:
             lines |= {f"{name} {row}" for (row,) in db.execute(f"SELECT to_jsonb(r)::text FROM {name} r")}

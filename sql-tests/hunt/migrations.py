@@ -1,8 +1,10 @@
-"""The tables, the statements of migrations, and those of the application."""
+"""The tables of the feature `blocks`, the statements of its migrations, and those of its writers."""
 
-import os
 import re
 from random import Random
+
+from shop import expand
+from world import VERSION
 
 # Each table and partition has over 100 rows, from which on a change that locks it sends a notice.
 ROWS = 260
@@ -11,9 +13,9 @@ OWNERS = 4
 LEVELS = ["READ COMMITTED", "READ COMMITTED", "REPEATABLE READ", "SERIALIZABLE"]
 
 
-def schema(random: Random) -> list[str]:
+def schema(random: Random) -> str:
     is_partitioned = random.random() < 0.15
-    return [
+    return ";".join([
         "CREATE TABLE p (id int PRIMARY KEY, v int)",
         "CREATE TABLE t (id int PRIMARY KEY, a int, b varchar(20), u int, p int, old int DEFAULT 1)"
         + " PARTITION BY RANGE (id)" * is_partitioned,
@@ -27,7 +29,7 @@ def schema(random: Random) -> list[str]:
         "INSERT INTO c SELECT n, n % 20 + 1 FROM generate_series(1, 200) n",
         "CREATE INDEX old_index ON t (b)",
         "ALTER TABLE t ADD CONSTRAINT old_check CHECK (a < 1000) NOT VALID",
-    ]
+    ])
 
 
 # `{x|y}` is one of x and y. A recipe has several statements. A statement that reads a table follows one that guards it.
@@ -46,8 +48,8 @@ CHANGES = [
     "ALTER TABLE t ALTER {a|u|x} {SET|SET|DROP} NOT NULL",
     "ALTER TABLE t ADD {x|y} int{| DEFAULT 7| NOT NULL DEFAULT 7| REFERENCES p| CHECK (a >= 0)}",
     "ALTER TABLE t ADD {x|y} int {DEFAULT 3 + (0 * random())::int|GENERATED ALWAYS AS (u * 2) STORED}",
-    "ALTER TABLE t ADD z {serial|bigserial|int GENERATED ALWAYS AS IDENTITY}{| UNIQUE| CHECK (z > 0)}",
-    "ALTER TABLE c DROP CONSTRAINT c_pkey, ADD z serial PRIMARY KEY, ADD UNIQUE (id)",
+    "ALTER TABLE t ADD drawn {serial|bigserial|int GENERATED ALWAYS AS IDENTITY}{| UNIQUE| CHECK (drawn > 0)}",
+    "ALTER TABLE c DROP CONSTRAINT c_pkey, ADD drawn serial PRIMARY KEY, ADD UNIQUE (id)",
     "ALTER TABLE t ALTER {x|old} SET DEFAULT 9",
     "ALTER TABLE t DROP {x|y|old}",
     "ALTER TABLE t RENAME {x TO y|old TO x}",
@@ -65,7 +67,7 @@ CHANGES = [
     "UPDATE t SET a = 4 WHERE id = {3|7}",
     "INSERT INTO t (id, a, b, u, p) VALUES ({903|907}, 1, '1', {903|907}, 1)",
 ]
-if os.environ.get("POSTGRES_VERSION") == "18":
+if VERSION == 18:
     CHANGES += [
         "ALTER TABLE t ADD {x|y} int GENERATED ALWAYS AS (u * 2){| NOT NULL| CHECK (a >= 0)}",
         "ALTER TABLE t ADD x int GENERATED ALWAYS AS (u) STORED; ALTER TABLE t ALTER x SET EXPRESSION AS (a + 1)",
@@ -80,14 +82,10 @@ NEW_CONSTRAINTS = {"i", "j", "m", "n"}
 ODD = "/* odd */"
 
 
-def expand(random: Random, template: str) -> str:
-    return re.sub(r"\{([^}]*)}", lambda choices: random.choice(choices[1].split("|")), template)
-
-
-def change(random: Random, tables: list[str]) -> list[str]:
+def change(random: Random, tables: str) -> list[str]:
     # Under version 15, Meridian adds no sequence to a table with partitions.
-    refuses_sequences = os.environ.get("POSTGRES_VERSION") != "18" and "PARTITION BY" in tables[1]
-    recipes = [recipe for recipe in CHANGES if not (refuses_sequences and "t ADD z" in recipe)]
+    refuses_sequences = VERSION != 18 and "PARTITION BY" in tables
+    recipes = [recipe for recipe in CHANGES if not (refuses_sequences and "t ADD drawn" in recipe)]
     return [statement.strip() for statement in expand(random, random.choice(recipes)).split(";")]
 
 

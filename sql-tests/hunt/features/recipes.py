@@ -4,24 +4,24 @@ Schema and rows must equal PostgreSQL's with the writer wholly between two of th
 write, it must come before each later step that stops writers there, and must not fail.
 """
 
-import argparse
-import sys
 from collections.abc import Iterator
 from random import Random
 
-import psycopg
-from replay import Database, effective, schema_of
-from servers.meridian import Meridian
-from servers.postgres import Postgres
-from sessions import SUCCESS, Session, Transaction
-from statements import LEVELS, expand
+import stepping
+from cluster import Database
+from faults import Fault
+from feature import Feature
+from migrations import LEVELS
+from shop import expand
+from stepping import SUCCESS, Order, Session, Transaction, effective, misfit, reset
+from world import World
 
 TABLES = [
     "CREATE TABLE t (id int{| PRIMARY KEY}, a amount, s state DEFAULT 'new')",
     "CREATE TABLE t (id int{| PRIMARY KEY}, a amount, s state DEFAULT 'new') PARTITION BY RANGE (id);"
     "CREATE TABLE low PARTITION OF t FOR VALUES FROM (0) TO (500); CREATE TABLE rest PARTITION OF t DEFAULT",
 ]
-SCHEMA = """DROP SCHEMA public CASCADE; CREATE SCHEMA public; CREATE TYPE state AS ENUM ('new');
+SCHEMA = """CREATE TYPE state AS ENUM ('new');
     CREATE DOMAIN amount AS int; TABLES; INSERT INTO t (id, a) SELECT n, n FROM generate_series(1, {20|300}) n;
     CREATE TABLE copy (id int, a int);
     CREATE FUNCTION f() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN RETURN NULL; END';
@@ -54,14 +54,8 @@ WRITES = [
     "UPDATE # SET a = a + 1 WHERE id = 1@",
     "DELETE FROM # WHERE id = 1@",
 ]
-NAMES = "SELECT relname FROM pg_class WHERE relnamespace = 'public'::regnamespace AND relkind = 'r'"
 # The writer goes on if a step takes longer than this.
 PATIENCE_SECONDS = 0.3
-
-
-def state_of(db: Database) -> list[str]:
-    queries = [f"SELECT '{table} ' || r::text FROM {table} r" for (table,) in db.execute(NAMES)]
-    return sorted([*schema_of(db), *(line for (line,) in db.execute(" UNION ALL ".join(queries)))])
 
 
 def play(random: Random, tool: Session, writer: Session, steps: list[str], target: str) -> None:
@@ -85,7 +79,7 @@ def play(random: Random, tool: Session, writer: Session, steps: list[str], targe
     tool.is_busy(100)
 
 
-def orders(tool: Session, writer: Transaction) -> Iterator[list[str]]:
+def orders(tool: Session, writer: Transaction) -> Iterator[Order]:
     steps = [each.statements[0] for each in tool.transactions if each.statements[0].state == SUCCESS]
     writes = effective(writer) if writer.is_committed else []
     # A write that has found no row on a fixed snapshot is left out, since it follows no order.
@@ -95,56 +89,32 @@ def orders(tool: Session, writer: Transaction) -> Iterator[list[str]]:
         is_late = bool(writes) and any((writes[0].answered or 0) < step.sent for step in stoppers)
         is_early = bool(writes) and any((step.answered or 0) < writes[0].sent for step in steps[place:])
         if not is_late and not is_early:
-            texts = [step.text for step in steps]
-            yield [*texts[:place], ";".join(write.text for write in writes), *texts[place:]]
+            yield [*([step] for step in steps[:place]), writes, *([step] for step in steps[place:])]
 
 
-def fits(oracle: Database, order: list[str], state: list[str]) -> bool:
-    try:
-        for text in order:
-            oracle.execute(text)
-    except psycopg.Error:
-        return False
-    return state_of(oracle) == state
-
-
-def try_seed(seed: int, urls: list[str], oracle: Database) -> bool:
-    random = Random(seed)
-    recipe = expand(random, RECIPES[seed % len(RECIPES)])
+def try_recipe(world: World, oracle: Database, random: Random, recipe: str) -> None:
     tables = TABLES["PARTITION" in recipe or random.random() < 0.25]
     schema = expand(random, SCHEMA.replace("TABLES", tables)) + f"; {VIEW}" * ("VIEW" in recipe)
-    tool, writer = Session(urls[0]), Session(random.choice(urls))
+    tool, writer = (Session(world, random.choice(world.cluster.nodes)) for _ in range(2))
     with tool.db, writer.db:
-        tool.db.execute(schema)
+        reset(tool.db, schema)
         play(random, tool, writer, recipe.split(" / "), "v" if "VIEW" in recipe else "t")
-        tool.db.execute(f"SELECT meridian.check_table(relname::text) FROM ({NAMES}) tables")
-        state = state_of(tool.db)
+    world.note(schema)
+    stepping.note_history(world, [tool, writer])
     own, steps = writer.transactions[0], [each.statements[0] for each in tool.transactions]
     was_first = (own.statements[1].answered or 0) < steps[0].sent
-    has_failed = (was_first and not own.is_committed) or any(step.state != SUCCESS for step in steps)
-    if not has_failed and any(fits(oracle, [schema, *order], state) for order in orders(tool, own)):
-        return True
-    print(f"seed {seed}:", "a transaction has failed" if has_failed else "no order on PostgreSQL ends like this")
-    for each in sorted([*own.statements, *steps], key=lambda statement: statement.sent):
-        print(f"    {each.sent}..{each.answered} {each.text} -> {each.answer}", flush=True)
-    return False
+    if (was_first and not own.is_committed) or any(step.state != SUCCESS for step in steps):
+        raise Fault("recipe fails", recipe)
+    if wrong := misfit(world, oracle, schema, orders(tool, own)):
+        raise Fault("recipe", f"{recipe}: {wrong}")
 
 
-def main() -> int:
-    parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("seed", type=int, nargs="?", default=1)
-    parser.add_argument("seeds", type=int, nargs="?", default=56)
-    parser.add_argument("--port", type=int, default=16500, help="the first of 50 ports")
-    options = parser.parse_args()
-    with Postgres() as postgres, Meridian(options.port) as meridian:
-        meridian.start(3)
-        url = postgres.start(options.port + 40, "fsync=off")
-        with psycopg.connect(url, autocommit=True, prepare_threshold=None) as oracle:
-            seeds = range(options.seed, options.seed + options.seeds)
-            faults = sum(not try_seed(seed, meridian.urls, oracle) for seed in seeds)
-    print(f"recipes: {faults} faults in {options.seeds} seeds")
-    return int(faults > 0)
+def try_all(world: World) -> None:
+    """An event comes after them, since no transaction may fail."""
+    random = Random(world.random.random())
+    with stepping.new_databases(world) as oracle:
+        for recipe in RECIPES:
+            try_recipe(world, oracle, random, expand(random, recipe))
 
 
-if __name__ == "__main__":
-    sys.exit(main())
+FEATURE = Feature(excludes=stepping.EXCLUDES, changes=[try_all], gives_cue=True)

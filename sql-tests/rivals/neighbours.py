@@ -1,4 +1,4 @@
-"""The schema and the statements of `rivals.py`. A job's table has too many rows for a change in one step."""
+"""The schema and the statements of `run.py`. A job's table has too many rows for a change in one step."""
 
 SCHEMA = """
     DROP SCHEMA public CASCADE; CREATE SCHEMA public; GRANT USAGE ON SCHEMA public TO PUBLIC;
