@@ -13,7 +13,7 @@ import migrations
 import psycopg
 import stepping
 from cluster import Database
-from faults import OF_OUTAGES, Fault
+from faults import OF_OUTAGES, UNSUPPORTED, Fault
 from feature import Feature
 from pairs.pair import until
 from stepping import LOST, STEPS, SUCCESS, Order, Session, Statement, Transaction, effective, reset, schema_of
@@ -161,6 +161,8 @@ class Play:
     def wrong_errors(self) -> Iterator[str]:
         for statement in self.block.statements:
             allowed = [SUCCESS, DEADLOCK, *{"cancel": ["57014"], "terminate": ["57P01", LOST]}.get(self.ending, [])]
+            # The manual lists this limit.
+            allowed += [UNSUPPORTED] * ("TYPE numeric" in statement.text and "of a foreign key" in statement.answer)
             # Writers may have added rows that the change can't take.
             if not self.has_outage and statement.state not in allowed and not statement.state.startswith("23"):
                 yield f"the migration gets {statement.state} at {statement.text}"
