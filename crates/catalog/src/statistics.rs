@@ -80,14 +80,18 @@ fn distinct_of(distinct: f64, rows: f64) -> f64 {
     if distinct < 0.0 { (-distinct * rows).max(1.0) } else { distinct.max(1.0) }
 }
 
+/// What a record says, with the oid of the type that it was decoded as: the record outlives a change of the column's type.
+type Decoded = OnceLock<(u32, Option<Box<ColumnStatistics>>)>;
+
 /// A column's record as it is stored, and what it says once a plan has asked.
 #[derive(Clone, Debug)]
 struct Kept {
     record: Bytes,
-    /// With the oid of the type that it was decoded as: the record outlives a change of the column's type.
-    decoded: OnceLock<(u32, Option<Box<ColumnStatistics>>)>,
-    /// The same with the [`values`] that the record lacks, once they are fetched. Later snapshots share them.
-    whole: Arc<OnceLock<(u32, ColumnStatistics)>>,
+    decoded: Decoded,
+    /// The record with the [`values`] that it lacks, once they are fetched. Later snapshots share it, and may have other
+    /// labels for its values.
+    whole: Arc<OnceLock<Bytes>>,
+    whole_decoded: Decoded,
 }
 
 /// The ordinals of columns, each with its value in every combination and that combination's frequency.
@@ -95,12 +99,12 @@ type Combinations<'a> = Vec<(usize, &'a [(Datum, f64)])>;
 
 impl Kept {
     fn decode(&self, column: &ColumnDesc) -> Option<&ColumnStatistics> {
-        if let Some((of, whole)) = self.whole.get() {
-            return (*of == family(column.ty.oid())).then_some(whole);
-        }
-        let (of, decoded) = self
-            .decoded
-            .get_or_init(|| (family(column.ty.oid()), decode_column(&column.ty, &self.record).map(Box::new)));
+        let (record, memo) = match self.whole.get() {
+            Some(whole) => (whole, &self.whole_decoded),
+            None => (&self.record, &self.decoded),
+        };
+        let (of, decoded) =
+            memo.get_or_init(|| (family(column.ty.oid()), decode_column(&column.ty, record).map(Box::new)));
         decoded.as_deref().filter(|_| *of == family(column.ty.oid()))
     }
 }
@@ -113,7 +117,7 @@ impl PartialEq for Kept {
 
 impl From<Bytes> for Kept {
     fn from(record: Bytes) -> Kept {
-        Kept { record, decoded: OnceLock::new(), whole: Arc::default() }
+        Kept { record, decoded: OnceLock::new(), whole: Arc::default(), whole_decoded: OnceLock::new() }
     }
 }
 
@@ -204,7 +208,9 @@ impl TableStatistics {
     /// Makes plans decode the values again, because a label of their type may have another name.
     pub(crate) fn forget_decoded(&mut self) {
         let combined = self.combinations.iter_mut().flatten().map(|(_, kept)| kept);
-        self.columns.values_mut().chain(combined).for_each(|kept| kept.decoded = OnceLock::new());
+        for kept in self.columns.values_mut().chain(combined) {
+            (kept.decoded, kept.whole_decoded) = (OnceLock::new(), OnceLock::new());
+        }
     }
 
     /// Changes whenever ANALYZE stores the statistics of columns.

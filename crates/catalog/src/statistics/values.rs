@@ -14,7 +14,7 @@ use meridian_kv_api::{Kv, KvError, KvTxn, KvWrite, Locking, ReadBound, ReadOnlyO
 use meridian_types::{Key, Span};
 use prost::Message;
 
-use super::{ColumnRecord, ColumnStatistics, Kept, TableStatistics, decode_column, encode_column, family};
+use super::{ColumnRecord, ColumnStatistics, Kept, TableStatistics, decode_column, encode_column};
 use crate::descriptor::{ColumnDesc, TableDesc};
 use crate::ids::{ColumnId, DatabaseId, TableId};
 use crate::snapshot::CatalogSnapshot;
@@ -75,7 +75,7 @@ impl Kept {
         whole.common =
             withheld.frequencies.iter().zip(&mut values).map(|(share, value)| (value, *share)).collect();
         whole.bounds = values.collect();
-        let _ = self.whole.set((family(column.ty.oid()), whole));
+        let _ = self.whole.set(encode_column(&column.ty, &whole));
         true
     }
 }

@@ -81,6 +81,20 @@ pub fn residence(seed: u64, planted: Planted) -> Result<(), Violation> {
         if !known.contains("marked-7-value") {
             return Err(format!("Asia plans without Europe's values: {known}"));
         }
+        for statement in [
+            "CREATE TYPE mood AS ENUM ('calm')",
+            "CREATE TABLE moods (id int PRIMARY KEY, m mood)",
+            "INSERT INTO moods SELECT g, 'calm' FROM generate_series(1, 20) g",
+            "ANALYZE moods",
+            "ALTER TYPE mood RENAME VALUE 'calm' TO 'quiet'",
+        ] {
+            g.run(&session, statement)?;
+        }
+        let labels = "SELECT most_common_vals FROM pg_stats WHERE tablename = 'moods' AND attname = 'm'";
+        let known = g.run(&session, labels)?.text();
+        if !known.contains("quiet") {
+            return Err(format!("fetched values keep a label's old name: {known}"));
+        }
         let drop = r#"ALTER DATABASE shop DROP REGION "asia-northeast""#;
         g.run(&far, "INSERT INTO by_row VALUES (6, 'asian')")?;
         expect_error(g, &session, drop, "2BP01")?;
