@@ -27,7 +27,6 @@ use tokio_rustls::{TlsAcceptor, TlsConnector};
 use tonic::Status;
 
 use crate::caller::Caller;
-use x509_certificate::X509Certificate;
 
 /// The common name of nodes' certificates.
 pub const NODE: &str = "node";
@@ -319,7 +318,7 @@ impl Gate {
 
 /// The first certificate of a PEM file, in DER.
 pub fn first_certificate(pem: &[u8]) -> Option<Vec<u8>> {
-    x509_certificate::CapturedX509Certificate::from_pem(pem).ok()?.encode_der().ok()
+    CertificateDer::from_pem_slice(pem).ok().map(|der| der.to_vec())
 }
 
 /// The common name of the subject of a certificate in DER.
@@ -329,5 +328,5 @@ pub fn common_name(der: impl AsRef<[u8]>) -> Option<String> {
 
 /// When a certificate in DER ends.
 pub fn valid_until(der: impl AsRef<[u8]>) -> Option<DateTime<Utc>> {
-    Some(X509Certificate::from_der(der).ok()?.validity_not_after())
+    DateTime::from_timestamp(meridian_tls::not_after(der.as_ref())?, 0)
 }

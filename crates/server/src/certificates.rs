@@ -309,6 +309,18 @@ mod tests {
     }
 
     #[test]
+    fn a_certificate_is_found_unchanged_behind_its_key() {
+        let arguments =
+            "req -x509 -nodes -newkey ec -pkeyopt ec_paramgen_curve:P-256 -keyout - -subj /CN=node";
+        let both = Command::new("openssl").args(arguments.split(' ')).output().unwrap().stdout;
+        assert_eq!(first_subject(&both).as_deref(), Some(NODE));
+        assert!(expiry(&both).is_some_and(|end| end > Utc::now()));
+        // A list revokes only the bytes that its authority has signed.
+        let signed = meridian_tls::pem::certificates(&both).unwrap().remove(0);
+        assert_eq!(first_certificate(&both), Some(signed.to_vec()));
+    }
+
+    #[test]
     fn a_signature_that_cannot_be_verified_is_refused_with_the_rule() {
         assert!(signed_on("P-384", "sha384").is_ok());
         let error = signed_on("P-521", "sha512").err().unwrap().to_string();

@@ -12,4 +12,4 @@ mod trust;
 
 pub use names::{common_name, text_of};
 pub use signatures::has_signed;
-pub use trust::Trust;
+pub use trust::{Trust, not_after};

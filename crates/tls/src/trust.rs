@@ -164,6 +164,11 @@ fn parse(der: &[u8]) -> Option<X509Certificate<'_>> {
     x509_parser::parse_x509_certificate(der).ok().map(|(_, certificate)| certificate)
 }
 
+/// When a certificate in DER ends, in seconds since 1970.
+pub fn not_after(der: &[u8]) -> Option<i64> {
+    parse(der).map(|certificate| certificate.validity().not_after.timestamp())
+}
+
 fn has_constraints(authority: &X509Certificate<'_>) -> bool {
     !matches!(authority.name_constraints(), Ok(None))
 }
