@@ -122,6 +122,23 @@ async fn postgresqls_boundaries_of_words_match() {
     check_text("host all /[[:<:]]ann[[:>:]] all reject\nhost all all all md5", &cases).await;
 }
 
+#[test]
+fn escapes_mean_what_they_do_in_postgresql() {
+    for (text, matching, other) in [
+        (r"^\w+$", "a_1", "änn"),
+        (r"\W", "änn", "ann"),
+        (r"^[\w.-]+$", "a.b-c", "änn"),
+        (r"^a\d$", "a1", "a\u{661}"),
+        (r"^a\\w$", r"a\w", r"a\b"),
+        (r"\mb|\yc\M", "a c", "ab cd"),
+        (r"n\Z", "ann", "anna"),
+    ] {
+        let pattern = crate::name::pattern(text).unwrap();
+        assert!(pattern.is_match(matching) && !pattern.is_match(other), "{text}");
+    }
+    assert!(crate::name::pattern(r"[.-\w]").is_err() && crate::name::pattern("a\\").is_err());
+}
+
 #[tokio::test]
 async fn refusals_have_postgresqls_words() {
     let rules = Folder::new("host all mallory all reject", "").open(true).unwrap();
