@@ -34,6 +34,11 @@ impl Address {
         };
         let text = word.text.as_str();
         let (host, bits) = text.split_once('/').map_or((text, None), |(host, bits)| (host, Some(bits)));
+        // As in PostgreSQL, the zone of an IPv6 address does not count.
+        let host = host
+            .split_once('%')
+            .filter(|(address, _)| address.contains(':'))
+            .map_or(host, |(address, _)| address);
         match (host.parse::<IpAddr>(), bits, mask) {
             (Ok(address), None, Some(mask)) if address.is_ipv4() == mask.is_ipv4() => {
                 Ok(Address::Network(Network { address, mask }))

@@ -140,6 +140,15 @@ fn escapes_mean_what_they_do_in_postgresql() {
 }
 
 #[tokio::test]
+async fn zones_and_all_spellings_of_a_search_are_read() {
+    let hba = "host all all fe80::1%lo/64 reject\nhost all ann all ldap ldapurl=ldap://localhost/?uid?sub\n\
+               host all bob all ldap ldapurl=ldap://localhost/o=x??subtree";
+    let cases =
+        ["fe80::7 ann shop -> refused by reject", "10.0.0.7 ann shop -> ldap", "10.0.0.7 bob shop -> ldap"];
+    check_text(hba, &cases).await;
+}
+
+#[tokio::test]
 async fn refusals_have_postgresqls_words() {
     let rules = Folder::new("host all mallory all reject", "").open(true).unwrap();
     for (user, how) in

@@ -41,8 +41,8 @@ impl Url {
         let mut part = |at: usize| parts.get_mut(at).and_then(Option::take);
         let scope = match part(3).map(|scope| scope.to_ascii_lowercase()).as_deref() {
             None | Some("base") => Scope::Base,
-            Some("one") => Scope::OneLevel,
-            Some("sub") => Scope::Subtree,
+            Some("one" | "onelevel") => Scope::OneLevel,
+            Some("sub" | "subtree") => Scope::Subtree,
             Some(_) => return Err("the scope in \"ldapurl\" is base, one or sub".to_owned()),
         };
         Ok(Url {
@@ -132,7 +132,9 @@ fn entry(options: &mut Options, url: Url) -> Result<Entry, String> {
         }
         return Ok(Entry::Built { prefix: prefix.unwrap_or_default(), suffix: suffix.unwrap_or_default() });
     }
-    let base = base.ok_or("method \"ldap\" needs ldapbasedn, ldapprefix or ldapsuffix")?;
+    // A global catalog of Active Directory is searched from the root, whose name is empty.
+    let root = matches!(url.scope, Some(Scope::OneLevel | Scope::Subtree)).then(String::new);
+    let base = base.or(root).ok_or("method \"ldap\" needs ldapbasedn, ldapprefix or ldapsuffix")?;
     let filter = match (attribute, filter) {
         (Some(_), Some(_)) => return Err("a search has an attribute or a filter, but not both".to_owned()),
         (attribute, None) => format!("({}={USER})", attribute.as_deref().unwrap_or("uid")),
