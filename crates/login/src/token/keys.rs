@@ -37,7 +37,14 @@ impl SigningKey {
     }
 
     fn parse(value: &Value) -> Option<SigningKey> {
-        let key = DecodingKey::from_jwk(&serde_json::from_value::<Jwk>(value.clone()).ok()?).ok()?;
+        let mut unpadded = value.clone();
+        // Some issuers pad the base64 of these numbers, which the library refuses.
+        for name in ["n", "e", "x", "y"] {
+            if let Some(Value::String(number)) = unpadded.get_mut(name) {
+                number.retain(|c| c != '=');
+            }
+        }
+        let key = DecodingKey::from_jwk(&serde_json::from_value::<Jwk>(unpadded).ok()?).ok()?;
         let algorithm = value["alg"].as_str().map(str::parse::<Algorithm>).transpose().ok()?;
         let signs = value["use"].as_str().is_none_or(|purpose| purpose == "sig")
             && value["key_ops"]

@@ -121,6 +121,13 @@ async fn each_claim_is_verified() {
     assert_eq!(world.requests.load(Ordering::Relaxed), 2, "the keys are fetched once");
 }
 
+#[test]
+fn a_key_may_be_in_padded_base64() {
+    let mut padded = jwk(1);
+    padded["x"] = json!(format!("{}=", URL_SAFE_NO_PAD.encode(key(1).public_key())));
+    assert_eq!(SigningKey::all_in(&json!({"keys": [padded]})).len(), 1);
+}
+
 #[tokio::test]
 async fn only_the_issuers_public_keys_count() {
     let world = World::new("", "").await;
