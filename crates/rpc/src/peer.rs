@@ -344,6 +344,7 @@ pub(crate) fn request_weight(request: &Request) -> usize {
     match request {
         Request::Stage { writes, .. }
         | Request::Hide { writes, .. }
+        | Request::Fill { writes, .. }
         | Request::Commit { writes, .. }
         | Request::Prepare { writes, .. }
         | Request::Decide { writes, .. } => writes_weight(writes),
@@ -535,6 +536,13 @@ pub trait PeerHandler: Send + Sync {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_fill_weighs_as_much_as_its_rows() {
+        let write = Write { key: meridian_types::Key::MIN, value: Some(Bytes::from(vec![0; 1_000])) };
+        let fill = Request::Fill { at: Default::default(), until: Default::default(), writes: vec![write] };
+        assert!(request_weight(&fill) > 1_000);
+    }
 
     #[test]
     fn a_heavy_answer_keeps_its_first_results() {
