@@ -209,6 +209,7 @@ impl Session {
                 if !t.is_failed() && !t.journal.ends_in_failure() {
                     t.journal.lose(Lost::Refused);
                 }
+                t.heed_interruption(&self.portals);
                 t.pass(Transition::Fail);
                 // Without a savepoint the block cannot recover, so its locks are released before ROLLBACK.
                 let is_over = t.attempt.savepoints.is_empty();

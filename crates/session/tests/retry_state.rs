@@ -93,6 +93,29 @@ async fn a_change_that_no_retry_takes_back_shows_the_conflict() {
 }
 
 #[tokio::test]
+async fn a_replay_skips_no_interrupted_statement_that_has_left_a_trace() {
+    for (first, work, is_hidden) in [
+        ("declare c cursor for select generate_series(1, 9)", "step('c')", false),
+        ("select 1", "step('held')", false),
+        ("select lo_open(lo_from_bytea(7, 'abc'), 262144)", "loread(0, 1)", false),
+        ("select 1", "setval('s', 70)", false),
+        ("select 1", "nextval('s')", true),
+    ] {
+        let world = World::new().await;
+        let mut session = world.session().await;
+        for sql in [SCHEMA, BEFORE, "begin", "insert into t (n) values (0)", first, "savepoint a"] {
+            run(&mut session, sql).await;
+        }
+        let interrupted = format!("do $$ begin perform {work}; raise lock_not_available; end $$");
+        assert!(run_block(&mut session, &interrupted).await.contains("ERROR 55P03"), "{work}");
+        run(&mut session, "rollback to a").await;
+        assert!(world.kv.wound(session.attempt_id().unwrap()));
+        let out = run_block(&mut session, "commit").await;
+        assert!(out.contains(if is_hidden { "COMMIT" } else { "ERROR 40001" }), "{work}: {out}");
+    }
+}
+
+#[tokio::test]
 async fn a_replay_that_sets_a_sequence_differently_draws_anew() {
     let world = World::new().await;
     let (mut session, mut rival) = (world.session().await, world.session().await);

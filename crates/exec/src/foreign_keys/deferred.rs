@@ -204,6 +204,11 @@ impl Deferred {
         Arc::make_mut(&mut self.0.state.lock()).firing = firing;
     }
 
+    /// `true` if a large object is open.
+    pub fn has_descriptors(&self) -> bool {
+        !self.0.state.lock().descriptors.is_empty()
+    }
+
     /// Looks at the descriptors of open large objects, or changes them.
     pub(crate) fn descriptors<T>(&self, change: impl FnOnce(&mut Descriptors) -> T) -> T {
         let mut state = self.0.state.lock();

@@ -33,6 +33,11 @@ impl Drawn {
     /// The values that a statement remembers for a retry. Beyond them a retry draws new ones.
     pub const REMEMBERED_MAX: usize = 1 << 16;
 
+    /// `true` for a call of `setval`.
+    pub fn is_set(&self) -> bool {
+        self.set.is_some()
+    }
+
     /// Notes that the client may have the value.
     pub fn show(&mut self) {
         self.is_unseen = false;

@@ -157,6 +157,8 @@ pub(crate) enum Lost {
     ManyValues,
     /// A statement failed before it ran, so its error is not recorded.
     Refused,
+    /// An interrupted step, which a replay would skip, may have had an effect that ROLLBACK TO has left.
+    Unfinished,
     /// The statement that met the conflict had already sent a part of its answer.
     Sent,
     /// A replayed step has answered differently.
@@ -199,6 +201,9 @@ impl Lost {
             }
             Lost::ManyValues => "A statement has drawn more sequence values than are kept for a retry.",
             Lost::Refused => "A statement was refused in it; it is therefore not run again unnoticed.",
+            Lost::Unfinished => {
+                "An interrupted statement may have moved a cursor or a large object, or set a sequence."
+            }
             Lost::Sent => "A part of the statement's answer had been sent.",
             Lost::PassedOver => {
                 "A schema change could not wait for this transaction, which had written its table."

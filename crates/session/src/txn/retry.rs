@@ -5,7 +5,8 @@ use std::time::Duration;
 
 use meridian_datum::{SqlError, SqlState};
 use meridian_kv_api::{KvTxn, Reads};
-use meridian_plan::session::Isolation;
+use meridian_plan::session::{Isolation, SessionStatement};
+use meridian_plan::{CommandTag, PlannedStatement, StatementPlan};
 use meridian_services::settings::SettingsMark;
 use meridian_types::TxnId;
 use rand::Rng;
@@ -14,6 +15,8 @@ use rand::rngs::StdRng;
 use super::Attempt;
 use crate::api::Flow;
 use crate::measure::StatementClock;
+use crate::run::portal::Portal;
+use crate::run::portals::Portals;
 use crate::txn::Txn;
 use crate::txn::journal::{Ending, Journal, Lost, Request, Step};
 use crate::txn::store::Outlook;
@@ -44,6 +47,23 @@ impl Txn {
     pub(crate) fn note_changed_statements(&mut self) {
         if self.attempt.has_nested_execute {
             self.journal.lose(Lost::Prepared);
+        }
+    }
+
+    /// Follows an error in a block. A replay skips an interrupted step, but ROLLBACK TO takes back neither `setval` nor
+    /// the positions of cursors and large objects. Later steps would silently write other rows.
+    pub(crate) fn heed_interruption(&mut self, portals: &Portals) {
+        let last = self.journal.steps().last();
+        let Some(step) = last.filter(|step| step.ending == Ending::Interrupted) else { return };
+        let deferred = &self.attempt.deferred;
+        let has_cursors = deferred.has_cursors() || portals.any(Portal::is_suspended);
+        let calls_nothing = matches!(&step.request, Request::Run(call) if runs_no_code(&call.plan.planned));
+        if (has_cursors && !calls_nothing)
+            || portals.any(Portal::is_moved_by_routine)
+            || deferred.has_descriptors()
+            || step.drawn.iter().any(|drawn| drawn.is_set())
+        {
+            self.journal.lose(Lost::Unfinished);
         }
     }
 
@@ -178,6 +198,17 @@ impl Txn {
     pub(crate) fn continue_routine(&mut self, previous: Option<TxnId>, retries: u32) {
         self.retry_of = previous;
         self.retries = retries.max(1);
+    }
+}
+
+/// `true` if the statement calls no routine and fires no trigger.
+fn runs_no_code(planned: &PlannedStatement) -> bool {
+    match &planned.plan {
+        StatementPlan::Session(command) => matches!(**command, SessionStatement::LockTable { .. }),
+        StatementPlan::Query(_) | StatementPlan::PointSelect(_) => {
+            planned.tag == CommandTag::Select && !planned.runs_routines && !planned.writes_in_with
+        }
+        _ => false,
     }
 }
 
