@@ -120,3 +120,33 @@ async fn an_empty_far_result_gives_no_tag() {
     assert_eq!(first_row(&format!("T\0\0\0\x06\0\x01{tag}"), query).await, "0");
     assert_eq!(first_row(tag, query).await, "1");
 }
+
+#[tokio::test]
+async fn a_subscription_that_waits_for_its_publisher_can_be_cancelled() {
+    // The first query lists the tables, and the second creates the slot.
+    for answered in [0, 1] {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let port = listener.local_addr().unwrap().port();
+        let world = World::new().await;
+        let mut session = world.session().await;
+        let cancel = session.cancel_handle();
+        let publisher = async {
+            let (mut client, _) = listener.accept().await.unwrap();
+            let login: &[u8] = b"R\0\0\0\x08\0\0\0\0Z\0\0\0\x05I";
+            for reply in [login, UPDATED].into_iter().take(1 + answered) {
+                let mut body = vec![0; client.read_u32().await.unwrap() as usize - 4];
+                client.read_exact(&mut body).await.unwrap();
+                client.write_all(reply).await.unwrap();
+                assert_eq!(client.read_u8().await.unwrap(), b'Q');
+            }
+            cancel.cancel();
+            client
+        };
+        let sql = format!(
+            "create subscription s connection 'host=127.0.0.1 port={port} user=u dbname=d sslmode=disable' publication p"
+        );
+        let both = async { tokio::join!(run_block(&mut session, &sql), publisher) };
+        let (out, _open) = tokio::time::timeout(std::time::Duration::from_secs(60), both).await.unwrap();
+        assert!(out.contains("ERROR 57014"), "{out}");
+    }
+}

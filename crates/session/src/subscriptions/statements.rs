@@ -298,7 +298,7 @@ impl Client {
     ) -> Result<Vec<FollowedTable>> {
         let database = catalog.database(&self.database).map(|d| d.id).unwrap_or_default();
         let mut tables = Vec::new();
-        for (schema, name) in published(publisher, publications).await? {
+        for (schema, name) in self.cancel.guard(published(publisher, publications)).await?? {
             let Some(local) = FollowedTable::named(catalog, database, (&schema, &name)) else {
                 let message = format!("relation \"{schema}.{name}\" does not exist");
                 return Err(SqlError::new(SqlState::UNDEFINED_TABLE, message)
@@ -523,7 +523,8 @@ impl Client {
             let options =
                 if publisher.version() < 150_000 { "NOEXPORT_SNAPSHOT" } else { "(SNAPSHOT 'nothing')" };
             let command = format!("CREATE_REPLICATION_SLOT \"{slot}\" LOGICAL pgoutput {options}");
-            publisher.query(&command).await.map_err(|e| {
+            // The publisher waits for all of its open transactions.
+            self.cancel.guard(publisher.query(&command)).await?.map_err(|e| {
                 let message = format!("could not create replication slot \"{slot}\": {e}");
                 SqlError::new(SqlState::CONNECTION_FAILURE, message)
             })?;
