@@ -91,7 +91,8 @@ impl Session {
         };
         let choice = self.client.settings.effective().plan_choice;
         // A custom plan reads the text again, but a prepared statement keeps its literals as they were first read.
-        let keeps_literals = generic.keeps_literals_under(&self.client.settings.effective().profile);
+        let keeps_literals = !generic.has_read_clock
+            && generic.keeps_literals_under(&self.client.settings.effective().profile);
         if choice == Choice::Generic || self.txn.is_failed() || !keeps_literals {
             return Ok(generic);
         }
@@ -104,7 +105,6 @@ impl Session {
         let tables = generic.planned.uses.len();
         if !values.is_empty()
             && PRUNED_MIN.is_exceeded_by(tables)
-            && !generic.has_read_clock
             && !FUTILE_MAX.is_reached_by(generic.custom.lock().futile)
             && generic.is_planned_under(&self.client.settings.effective().profile)
         {

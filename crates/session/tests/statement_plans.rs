@@ -115,3 +115,13 @@ async fn a_table_is_listed_with_its_size_and_use() {
                   from meridian.table_statistics where table_name = 't'";
     assert_eq!(rows(&mut s, listed).await, ["defaultdb | 50 | 1 | 50 | true | true"]);
 }
+
+#[tokio::test]
+async fn a_prepared_statement_reads_the_clock_for_its_literals_once() {
+    let world = super::World::new().await;
+    let mut session = world.session().await;
+    super::walks::run(&mut session, "prepare p (int) as select 'now'::timestamptz, $1").await;
+    let first = super::walks::run(&mut session, "execute p (1)").await;
+    super::walks::run(&mut session, "set plan_cache_mode = force_custom_plan; select pg_sleep(0.002)").await;
+    assert_eq!(super::walks::run(&mut session, "execute p (1)").await, first);
+}
