@@ -20,16 +20,6 @@ const BOUNDARIES: [(&str, &str); 7] = [
     (r"\Z", r"\z"),
 ];
 
-/// In PostgreSQL's files these classes know only ASCII. The library's would give a map's roles to further names.
-const CLASSES: [(&str, &str); 6] = [
-    (r"\d", "[[:digit:]]"),
-    (r"\D", "[[:^digit:]]"),
-    (r"\s", "[[:space:]]"),
-    (r"\S", "[[:^space:]]"),
-    (r"\w", "[[:word:]]"),
-    (r"\W", "[[:^word:]]"),
-];
-
 /// An item of a list of databases or of roles.
 pub(crate) enum Name {
     All,
@@ -88,27 +78,21 @@ impl Name {
 
 /// Compiles a regular expression. As in PostgreSQL, a dot also matches a line break.
 pub(crate) fn pattern(text: &str) -> Result<Regex, String> {
-    let build = |spelled: &str| {
-        RegexBuilder::new(spelled).dot_matches_new_line(true).build().map_err(|error| {
-            let error = error.to_string();
-            let last = error.lines().last().unwrap_or_default();
-            format!("invalid regular expression \"{text}\": {}", last.trim_start_matches("error: "))
-        })
-    };
-    let bounded = respelled(text, &BOUNDARIES);
-    // The mistake in `[.-\w]` would pass for a range once the class is spelled out.
-    build(&bounded)?;
-    build(&respelled(&bounded, &CLASSES))
+    RegexBuilder::new(&respelled(text)).dot_matches_new_line(true).build().map_err(|error| {
+        let error = error.to_string();
+        let last = error.lines().last().unwrap_or_default();
+        format!("invalid regular expression \"{text}\": {}", last.trim_start_matches("error: "))
+    })
 }
 
-/// Replaces the first part of each pair by the second, but not within an escape.
-fn respelled(text: &str, pairs: &[(&str, &str)]) -> String {
+/// Gives the boundaries the library's spelling, but not within an escape.
+fn respelled(text: &str) -> String {
     let (mut spelled, mut rest) = (String::new(), text);
     while !rest.is_empty() {
         let width = if rest.starts_with('\\') { 2 } else { 1 };
         let kept = &rest[..rest.chars().take(width).map(char::len_utf8).sum::<usize>()];
         let (old, new) =
-            pairs.iter().copied().find(|(old, _)| rest.starts_with(*old)).unwrap_or((kept, kept));
+            BOUNDARIES.into_iter().find(|(old, _)| rest.starts_with(*old)).unwrap_or((kept, kept));
         spelled.push_str(new);
         rest = &rest[old.len()..];
     }

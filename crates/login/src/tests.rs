@@ -123,13 +123,10 @@ async fn postgresqls_boundaries_of_words_match() {
 }
 
 #[test]
-fn escapes_mean_what_they_do_in_postgresql() {
+fn postgresqls_escapes_for_boundaries_match_and_classes_cover_unicode() {
     for (text, matching, other) in [
-        (r"^\w+$", "a_1", "änn"),
-        (r"\W", "änn", "ann"),
-        (r"^[\w.-]+$", "a.b-c", "änn"),
-        (r"^a\d$", "a1", "a\u{661}"),
-        (r"^a\\w$", r"a\w", r"a\b"),
+        (r"^\w+$", "änn", "a-n"),
+        (r"^a\\m$", r"a\m", r"a\b"),
         (r"\mb|\yc\M", "a c", "ab cd"),
         (r"n\Z", "ann", "anna"),
     ] {
