@@ -392,7 +392,7 @@ impl DdlBinder<'_> {
             return Err(misplaced(&column.name, "a foreign key"));
         }
         let are_kept = column.ty.same_type(ty)
-            || column.ty.is_integer() && ty.is_integer()
+            || column.ty.base().is_integer() && ty.base().is_integer()
             || column.ty.is_string() && ty.is_string();
         // A value with trailing spaces finds its parent only as long as that is padded.
         let is_padded = |ty: &DataType| matches!(ty.base(), DataType::Char(_));
@@ -511,7 +511,7 @@ fn may_round(from: &DataType, to: &DataType) -> bool {
 
 /// `true` if a column of type `from` can refer to one of type `to`: they compare directly or by an implicit cast.
 fn can_refer(from: &DataType, to: &DataType) -> bool {
-    let both = |is: &dyn Fn(&DataType) -> bool| is(from) && is(to);
+    let both = |is: &dyn Fn(&DataType) -> bool| is(&from.base()) && is(&to.base());
     both(&|t| t.is_integer())
         || both(&|t| matches!(t, DataType::Float4 | DataType::Float8))
         || can_cast(from, to, CastContext::Implicit)
