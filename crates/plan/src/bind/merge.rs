@@ -120,6 +120,7 @@ impl Binder<'_> {
         around.from = hide(names.clone());
         let source = self.table_factor(&m.source, &FromScope::default(), &around)?;
         refuse_same_name(&names, &source.scope)?;
+        refuse_lateral(&names, &source.rel)?;
         let (mut source, mut others) = (source.rel, source.scope);
         let scope = |from: FromScope| Scope { from, ..Scope::child(parent) };
         let both = scope(names.clone().beside(others.clone()));
@@ -386,6 +387,16 @@ fn refuse_unreachable(m: &ast::Merge) -> Result<()> {
         if clause.predicate.is_none() {
             ended.push(Kind::of(clause));
         }
+    }
+    Ok(())
+}
+
+/// A whole row is found even where its columns are not, but the source is read before the target.
+fn refuse_lateral(target: &FromScope, source: &Rel) -> Result<()> {
+    if source.free_cols().intersects(&target.cols()) {
+        let name = &target.tables[0].alias;
+        let message = format!("invalid reference to FROM-clause entry for table \"{name}\"");
+        return Err(SqlError::new(SqlState::UNDEFINED_TABLE, message));
     }
     Ok(())
 }
