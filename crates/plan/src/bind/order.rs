@@ -54,7 +54,7 @@ pub(super) fn order_keys(order: Option<&ast::OrderBy>) -> Result<&[ast::OrderByE
 }
 
 /// `(SELECT ... LIMIT 1) OFFSET 1` as one query with all the clauses, since parentheses do not part them. `None` unless
-/// a count stands inside, and an order or a count outside.
+/// a count stands inside and an order or a count outside, or any clause inside and a lock or WITH TIES outside.
 pub(super) fn with_inner_limit(q: &ast::Query) -> Result<Option<ast::Query>> {
     let has_count = |q: &ast::Query| q.limit_clause.is_some() || q.fetch.is_some();
     let mut inner = q;
@@ -63,7 +63,10 @@ pub(super) fn with_inner_limit(q: &ast::Query) -> Result<Option<ast::Query>> {
     {
         inner = below;
     }
-    if std::ptr::eq(inner, q) || !has_count(inner) || !(has_count(q) || q.order_by.is_some()) {
+    let is_counted = has_count(inner) && (has_count(q) || q.order_by.is_some());
+    let has_ties = q.order_by.is_none() && q.fetch.as_ref().is_some_and(|fetch| fetch.with_ties);
+    let needs_select = (has_ties || !q.locks.is_empty()) && super::query::has_clauses(inner);
+    if std::ptr::eq(inner, q) || !(is_counted || needs_select) {
         return Ok(None);
     }
     let counts = |q: &ast::Query| match q.limit_clause.clone() {
