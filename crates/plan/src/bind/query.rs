@@ -386,6 +386,7 @@ impl Binder<'_> {
                 Some(_) => self.recursive_query(cte, &name, scope)?,
                 None => self.query(&cte.query, scope)?,
             };
+            refuse_correlated_write(&bound.rel, scope).at(pos(cte.alias.name.span))?;
             let bound = self.with_distinct_ids(bound);
             let columns = cte_columns(&name, &bound, cte)?;
             let uses = uses.get(&name).copied().unwrap_or(0) - own.unwrap_or(0);
@@ -463,6 +464,16 @@ impl Binder<'_> {
         self.copy_collations(cols, &new);
         (copy, new)
     }
+}
+
+/// A write in WITH runs once for its statement, and so cannot see a row of an enclosing query.
+fn refuse_correlated_write(rel: &Rel, scope: &Scope<'_>) -> Result<()> {
+    let mut outer = std::iter::successors(scope.parent, |level| level.parent);
+    if rel.has_modify() && outer.any(|level| rel.free_cols().intersects(&level.from.cols())) {
+        let message = "WITH clause containing a data-modifying statement must be at the top level";
+        return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message));
+    }
+    Ok(())
 }
 
 /// `true` for DISTINCT and DISTINCT ON. sqlparser keeps the word ALL in their place.
