@@ -129,7 +129,8 @@ impl<'q> Writer<'_, 'q> {
         for (word, count) in [(" OFFSET ", q.offset), (limit, q.limit)] {
             let Some(count) = count.map(strip_nested) else { continue };
             self.key_word(word, -STEP, STEP, 0);
-            let is_all = matches!(count, ast::Expr::Identifier(i) if i.value.eq_ignore_ascii_case("all"));
+            let is_all = matches!(count, ast::Expr::Identifier(i)
+                if i.quote_style.is_none() && i.value.eq_ignore_ascii_case("all"));
             if is_all {
                 self.text("ALL");
             } else if let ast::Expr::Value(ast::ValueWithSpan { value: ast::Value::Number(n, _), .. }) = count
