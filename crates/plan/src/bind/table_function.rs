@@ -533,7 +533,7 @@ impl Binder<'_> {
                 };
                 Ok((SetFunction::UnnestCall(Arc::new(function)), vec![multirange], vec![(name.into(), ty)]))
             }
-            "unnest" if !matches!(args.as_slice(), [(a, _)] if matches!(a.ty(), DataType::Plain(_))) => {
+            "unnest" if args.len() > 1 || args.iter().any(|a| !matches!(a.0.ty(), DataType::Plain(_))) => {
                 let mut outputs = Vec::with_capacity(args.len());
                 for (a, _) in &args {
                     match a.ty().element() {
