@@ -239,6 +239,10 @@ impl Binder<'_> {
         let message = match place.steps.last() {
             None => return self.assign(value, &column.name, &column.ty, at),
             Some(_) if fits => return self.coerce(value, to, CastContext::Assignment, at),
+            Some(_) if self.can_assign(&from, to) => {
+                self.check_stored_call("a user's cast for a part of a column", at)?;
+                return self.coerce(value, to, CastContext::Assignment, at);
+            }
             Some(Step::Field(_, name)) => {
                 format!("subfield \"{name}\" is of type {to} but expression is of type {from}")
             }
