@@ -1,6 +1,6 @@
 //! Structural equality of expressions.
 
-use meridian_datum::Datum;
+use meridian_datum::{CastContext, DataType, Datum};
 
 use crate::ddl::{behave_alike, keeps_values};
 use crate::expr::Expr;
@@ -102,6 +102,16 @@ enum Also {
     WiderTypes,
 }
 
+/// `true` if a type limits the length of its values, or of their elements or fields.
+fn has_length(ty: &DataType) -> bool {
+    let ty = ty.of_values();
+    match ty.element() {
+        Some(element) => has_length(&element),
+        None if ty.type_modifier() >= 0 => !ty.is_number(),
+        None => ty.fields().iter().any(|field| has_length(&field.ty)),
+    }
+}
+
 fn alike(a: &Expr, b: &Expr, also: Also) -> bool {
     use Expr as E;
     let widens = also == Also::WiderTypes;
@@ -137,8 +147,13 @@ fn alike(a: &Expr, b: &Expr, also: Also) -> bool {
                 && (volatile || f.desc.volatility != meridian_catalog::RoutineVolatility::Volatile)
                 && list(x, y)
         }
-        (E::Cast { input: x, from: f, to: t, .. }, E::Cast { input: y, from: g, to: u, .. }) => {
-            f.is_identical(g) && t.is_identical(u) && same_expr(x, y)
+        (
+            E::Cast { input: x, from: f, to: t, context: c },
+            E::Cast { input: y, from: g, to: u, context: d },
+        ) => {
+            // An explicit cast cuts a value that the others refuse.
+            let cut_alike = (*c == CastContext::Explicit) == (*d == CastContext::Explicit) || !has_length(t);
+            cut_alike && f.is_identical(g) && t.is_identical(u) && same_expr(x, y)
         }
         (E::Domain { input: x, rules: r }, E::Domain { input: y, rules: s }) => {
             r.ty == s.ty && same_expr(x, y)
