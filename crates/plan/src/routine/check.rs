@@ -6,6 +6,7 @@ use meridian_datum::{DataType, Result, SqlError, SqlState};
 use super::BodyRules;
 use super::syntax::{Action, Block, Declaration, Declared, Level, Opened, Over, Sql, Step};
 
+const MISSING_EXPRESSION: &str = "missing expression at or near \";\"";
 const RETURNS_VOID: &str = "RETURN cannot have a parameter in function returning void";
 
 /// Checks the body of a routine, or of a DO. Returns the warnings about shadowed variables.
@@ -139,6 +140,15 @@ impl<'a> Checker<'a> {
             Action::ReturnNext(_) if !self.routine.is_some_and(|routine| routine.returns_set) => {
                 Err(mismatch("cannot use RETURN NEXT in a non-SETOF function"))
             }
+            Action::ReturnNext(value) => {
+                match (self.routine.is_some_and(|routine| routine.outputs().next().is_some()), value) {
+                    (true, Some(_)) => {
+                        Err(mismatch("RETURN NEXT cannot have a parameter in function with OUT parameters"))
+                    }
+                    (false, None) => Err(syntax(MISSING_EXPRESSION.to_owned())),
+                    _ => Ok(()),
+                }
+            }
             Action::ReturnQuery(_) if !self.routine.is_some_and(|routine| routine.returns_set) => {
                 Err(mismatch("cannot use RETURN QUERY in a non-SETOF function"))
             }
@@ -164,7 +174,7 @@ impl<'a> Checker<'a> {
         };
         match (takes_none, value) {
             (Some(message), Some(_)) => Err(mismatch(message)),
-            (None, None) => Err(syntax("missing expression at or near \";\"".to_owned())),
+            (None, None) => Err(syntax(MISSING_EXPRESSION.to_owned())),
             _ => Ok(()),
         }
     }
