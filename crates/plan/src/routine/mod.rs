@@ -60,7 +60,11 @@ impl BodyRules {
     /// The rules for a routine's own body, whose SET clauses come before those of the session.
     pub(crate) fn within(self, desc: &RoutineDesc) -> BodyRules {
         let own = desc.settings.iter().rfind(|(name, _)| name == "standard_conforming_strings");
-        let is_off = |value: &str| ["off", "false", "no", "0"].contains(&value.to_ascii_lowercase().as_str());
+        let is_off = |value: &str| {
+            // A truth value may be abbreviated, but `o` could also be `on`.
+            let value = value.to_ascii_lowercase();
+            value != "o" && ["off", "false", "no", "0"].iter().any(|word| word.starts_with(value.as_str()))
+        };
         BodyRules { has_escapes: own.map_or(self.has_escapes, |(_, value)| is_off(value)), ..self }
     }
 }
