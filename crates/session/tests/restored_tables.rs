@@ -60,6 +60,18 @@ async fn a_function_with_another_default_or_result_is_not_borrowed() {
 }
 
 #[tokio::test]
+async fn the_function_of_an_index_comes_with_those_that_it_calls() {
+    let schema = "create schema s;
+        create function s.g(int) returns int immutable language sql as 'select $1 + 1';
+        create function s.f(int) returns int immutable language sql as 'select s.g($1)';
+        create table s.t (a int); create index on s.t (s.f(a)); insert into s.t values (1)";
+    let mut saved = Saved::new("helpers", schema).await;
+    saved.run("drop schema s cascade").await;
+    saved.run("restore table s.t from PLACE").await;
+    assert_eq!(saved.row("select a from s.t where s.f(a) = 2").await, "1");
+}
+
+#[tokio::test]
 async fn tables_that_share_a_domain_are_restored_one_by_one() {
     let schema = "create function ok(int) returns bool immutable language sql as 'select $1 > 0';
         create domain d as int check (ok(value)); create table t (v d); create table u (v d)";

@@ -240,6 +240,11 @@ impl<'a> Chooser<'a> {
             {
                 open.push(range.multirange.0);
             }
+            for helper in self.missing_helpers(id, into) {
+                if self.choice.made.insert(helper) {
+                    open.push(helper);
+                }
+            }
             let table = self.old.table(TableId(id));
             let references = match (table, self.old.object(ObjectId(id))) {
                 (Some(table), _) => table.references(),

@@ -8,6 +8,7 @@ use std::collections::BTreeSet;
 use meridian_datum::{Result, SqlError, SqlState};
 
 use super::choose::Chooser;
+use crate::RoutineVolatility;
 use crate::ids::{DatabaseId, ObjectId, TableId};
 use crate::notes::Part;
 use crate::object::{Atomic, Object, Parameter, Returns, RoutineDesc};
@@ -42,6 +43,33 @@ impl Chooser<'_> {
             }
         }
         Ok(())
+    }
+
+    /// The functions that an immutable one may call by name, and that the database lacks. A quoted body has no references,
+    /// but the entries of an index cannot be computed without them.
+    pub(super) fn missing_helpers(&self, id: u32, into: DatabaseId) -> Vec<u32> {
+        let Some(caller @ Object::Routine(routine)) = self.old.object(ObjectId(id)) else {
+            return Vec::new();
+        };
+        if routine.volatility != RoutineVolatility::Immutable {
+            return Vec::new();
+        }
+        // A word may name a function by chance, so none is taken that needs a table or a view.
+        let is_relation = |reference: &Reference| {
+            self.old.table(TableId(reference.to.0.0)).is_some()
+                || matches!(self.old.object(reference.to.0), Some(Object::View(_)))
+        };
+        let mut missing = Vec::new();
+        for id in &self.old.reach(caller.id()).definitions {
+            if let Some(object @ Object::Routine(helper)) = self.old.object(*id)
+                && self.old.database_of(object) == self.old.database_of(caller)
+                && self.existing_routine(helper, into).is_none()
+                && !object.references().iter().any(is_relation)
+            {
+                missing.push(id.0);
+            }
+        }
+        missing
     }
 
     /// The references of the parts that all rows or values are known to meet.
