@@ -269,6 +269,21 @@ async fn a_check_whose_constant_gets_another_oid_is_not_valid() {
 }
 
 #[tokio::test]
+async fn a_restored_database_does_not_vouch_for_columns_of_type_oid() {
+    let schema =
+        "create table o (n oid primary key); alter table o add constraint constant check (n = 'o'::regclass);
+        create table t (c regclass constraint link references o, n oid,
+            constraint pair check (c = n), constraint follows check (c = 'o'::regclass));
+        insert into o values ('o'::regclass); insert into t values ('o', 'o'::regclass)";
+    let mut saved = Saved::new("plain-oids", schema).await;
+    saved.run("restore database defaultdb from PLACE into other").await;
+    saved.connect("other").await;
+    let unproven =
+        "select string_agg(conname, ',' order by conname) from pg_constraint where not convalidated";
+    assert_eq!(saved.row(unproven).await, "constant,link,pair");
+}
+
+#[tokio::test]
 async fn a_sequence_that_is_behind_the_rows_is_reported() {
     let schema = "create sequence s; create table t (id int default nextval('s'), v int);
         insert into t (v) values (1), (2), (3)";

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use meridian_datum::{DataType, Result, SqlError, SqlState};
+use meridian_datum::{Result, SqlError, SqlState};
 
 use super::{Carried, routines, types};
 use crate::descriptor::{DatabaseDesc, TableDesc, TableRef};
@@ -12,10 +12,8 @@ use crate::ids::{ColumnId, DatabaseId, FIRST_USER_OID, ObjectId, SchemaId, Table
 use crate::notes::Part;
 use crate::object::{Object, TypeKind};
 use crate::references::{Bond, Reference};
-use crate::role::RoleId;
 use crate::row_type;
 use crate::snapshot::{CatalogSnapshot, Relation};
-use crate::stored_oids;
 
 /// What is wanted of a backup.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -278,32 +276,9 @@ impl<'a> Chooser<'a> {
         }
         self.note_what_stays_behind();
         self.note_namesakes(into);
-        self.doubt_checks_of_oids();
+        self.doubt_oids(false);
         self.check_default_collation(into)?;
         self.check_routines(into)
-    }
-
-    /// Constants of `regclass` and similar types get new oids, while the rows keep theirs. So a check may fail for them.
-    fn doubt_checks_of_oids(&mut self) {
-        let (old, now, is_own) = (self.old, self.now, self.is_own);
-        let Choice { made, there, unproven, notices, .. } = &mut self.choice;
-        let moves = |id: ObjectId| id.0 >= FIRST_USER_OID && there.get(&id.0) != Some(&id.0);
-        let may_move = |role: RoleId| !is_own || now.roles().get(role).is_none();
-        let changes =
-            |expr: &str| stored_oids::objects(expr).any(moves) || stored_oids::roles(expr).any(may_move);
-        let has_oids = |ty: &DataType| ty.base().is_oid_like() || ty.holds_names();
-        for table in made.iter().filter_map(|id| old.table(TableId(*id))) {
-            if !table.columns.iter().any(|column| has_oids(&column.ty)) {
-                continue;
-            }
-            for check in table.checks.iter().filter(|c| c.validated && changes(&c.expr)) {
-                unproven.push(check.oid);
-                notices.push(format!(
-                    "check \"{}\" of table \"{}\" is not valid yet: an object that it names has another oid",
-                    check.name, table.name
-                ));
-            }
-        }
     }
 
     /// Refuses what needs an extension that the database does not have.

@@ -61,14 +61,15 @@ fn collated_key(catalog: &CatalogSnapshot, table: &TableDesc) -> Option<String> 
 
 /// `true` if an expression may name a column with text in the default collation.
 fn reads_text(catalog: &CatalogSnapshot, table: &TableDesc, expr: &str) -> bool {
+    table.columns.iter().any(|column| has_text(catalog, table, column) && may_name(expr, column))
+}
+
+/// `true` if an expression has the column's name as a word.
+pub(super) fn may_name(expr: &str, column: &ColumnDesc) -> bool {
     let is_in_word = |c: char| c.is_alphanumeric() || c == '_';
-    let is_named = |column: &ColumnDesc| {
-        let name = column.name.replace('"', "\"\"");
-        expr.match_indices(&name).any(|(at, _)| {
-            !expr[..at].ends_with(is_in_word) && !expr[at + name.len()..].starts_with(is_in_word)
-        })
-    };
-    table.columns.iter().any(|column| has_text(catalog, table, column) && is_named(column))
+    let name = column.name.replace('"', "\"\"");
+    expr.match_indices(&name)
+        .any(|(at, _)| !expr[..at].ends_with(is_in_word) && !expr[at + name.len()..].starts_with(is_in_word))
 }
 
 fn has_text(catalog: &CatalogSnapshot, table: &TableDesc, column: &ColumnDesc) -> bool {

@@ -104,10 +104,12 @@ impl Landing {
                 for database in carried.snapshot.databases() {
                     chooser.database(database, &database.name)?;
                 }
+                chooser.doubt_oids(true);
             }
             Wanted::Database { database, name } => {
                 let found = carried.snapshot.database_by_id(*database);
                 chooser.database(found.expect("a database of the backup"), name)?;
+                chooser.doubt_oids(true);
             }
             Wanted::Tables { tables, database, rename } => {
                 if let Some((Some(schema), _)) = rename {

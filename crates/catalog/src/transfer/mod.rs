@@ -8,6 +8,7 @@
 //! | `types.rs` | whether an existing type can stand for one of the backup |
 //! | `routines.rs` | whether an existing function can stand for one of the backup |
 //! | `collations.rs` | the constraints that another default collation puts in doubt |
+//! | `oids.rs` | the constraints that new oids put in doubt |
 //! | `land.rs` | the changes that make them, under other numbers and perhaps other names |
 //! | `families.rs` | which restored tables lie in a family |
 //! | `roles.rs` | which roles that are there already stand for those of the backup, and what they get |
@@ -17,6 +18,7 @@ mod choose;
 mod collations;
 mod families;
 mod land;
+mod oids;
 mod records;
 mod renumber;
 mod roles;
