@@ -29,7 +29,8 @@ pub(super) fn create(c: &mut Cursor<'_>) -> Result<DdlStatement> {
 fn begins_element(c: &Cursor<'_>) -> bool {
     let follows = |word| Cursor { at: c.at - 1, ..*c }.is_word(word);
     let is_privilege = follows("GRANT") || c.tokens[c.at - 1].token == sqlparser::tokenizer::Token::Comma;
-    c.is_word("CREATE") && !is_privilege || c.is_word("GRANT") && !follows("WITH")
+    (c.is_word("CREATE") && !is_privilege || c.is_word("GRANT") && !follows("WITH"))
+        && !crate::parse::rewrite::is_label(c.tokens, c.at)
 }
 
 /// Reads the statements inside CREATE SCHEMA, and sorts them by kind so that one may refer to a later one.

@@ -21,11 +21,12 @@ pub(super) fn replace(tokens: &mut [TokenWithSpan]) {
 fn is_of_write(before: &[TokenWithSpan]) -> bool {
     super::count_pass(before);
     let mut depth = 0;
-    for t in before.iter().rev() {
+    for (at, t) in before.iter().enumerate().rev() {
         match &t.token {
             Token::RParen => depth += 1,
             Token::LParen if depth == 0 => return false,
             Token::LParen => depth -= 1,
+            _ if super::is_label(before, at) => {}
             token if depth == 0 && (is_word(token, "UPDATE") || is_word(token, "DELETE")) => return true,
             token if depth == 0 && is_word(token, "SELECT") => return false,
             _ => {}

@@ -4,7 +4,7 @@ use meridian_datum::Result;
 use sqlparser::keywords::Keyword;
 use sqlparser::tokenizer::{Token, TokenWithSpan};
 
-use super::{has_at, words};
+use super::{has_at, is_syntax, words};
 use crate::parse::cursor::is_word;
 use crate::parse::error;
 
@@ -42,15 +42,21 @@ pub(super) fn read_similar_as_from(tokens: &mut [TokenWithSpan], at: usize) {
     let (mut depth, mut similar) = (0, false);
     for i in at + 1..tokens.len() {
         let follows_to = tokens.get(i + 1).is_some_and(|t| is_word(&t.token, "TO"));
+        let is_similar = !similar && !follows_to && is_syntax(tokens, i, "SIMILAR");
+        // ESCAPE is not reserved, so it may name the pattern or the mark.
+        let is_escape = similar
+            && is_syntax(tokens, i, "ESCAPE")
+            && !is_syntax(tokens, i - 1, "FROM")
+            && !is_syntax(tokens, i - 1, "FOR");
         let token = &mut tokens[i].token;
         match token {
             Token::LParen => depth += 1,
             Token::RParen => depth -= 1,
-            t if depth == 1 && !similar && !follows_to && is_word(t, "SIMILAR") => {
+            t if depth == 1 && is_similar => {
                 *t = Token::make_keyword("FROM");
                 similar = true;
             }
-            t if depth == 1 && similar && is_word(t, "ESCAPE") => *t = Token::make_keyword("FOR"),
+            t if depth == 1 && is_escape => *t = Token::make_keyword("FOR"),
             _ => {}
         }
         if depth == 0 {
@@ -66,8 +72,8 @@ pub(super) fn start_before_length(tokens: &mut [TokenWithSpan], at: usize) {
         match &tokens[end].token {
             Token::LParen => depth += 1,
             Token::RParen => depth = depth.saturating_sub(1),
-            word if depth == 1 && is_word(word, "FOR") => length = Some(end),
-            word if depth == 1 && is_word(word, "FROM") && !words(tokens, end - 1, &["DISTINCT"]) => {
+            _ if depth == 1 && is_syntax(tokens, end, "FOR") => length = Some(end),
+            _ if depth == 1 && is_syntax(tokens, end, "FROM") && !is_syntax(tokens, end - 1, "DISTINCT") => {
                 start = Some(end);
             }
             _ => {}

@@ -170,7 +170,9 @@ pub(super) fn drop_stars(tokens: &mut Vec<TokenWithSpan>) {
             Token::Comma => (part, part == Part::Tables),
             Token::Word(word) if part != Part::Arguments && !super::is_label(tokens, at) => {
                 match word.keyword {
-                    K::FROM if !follows(&["DISTINCT"]) => (Part::Tables, true),
+                    K::FROM if !follows(&["DISTINCT"]) || super::is_label(tokens, at - 1) => {
+                        (Part::Tables, true)
+                    }
                     K::INTO if follows(&["MERGE"]) => (Part::Tables, true),
                     K::JOIN | K::USING => (part, part == Part::Tables),
                     K::UPDATE => (part, part == Part::Other),

@@ -179,8 +179,16 @@ fn has_at(tokens: &[TokenWithSpan], at: usize, token: &Token) -> bool {
 }
 
 /// `true` if the word at `at` follows AS or a dot, where even a reserved word is a name.
-fn is_label(tokens: &[TokenWithSpan], at: usize) -> bool {
-    at > 0 && (has_at(tokens, at - 1, &Token::Period) || is_at(tokens, at - 1, "AS"))
+pub(super) fn is_label(tokens: &[TokenWithSpan], at: usize) -> bool {
+    // AS may be a name itself, at most as in `t.as AS as`.
+    let run = (0..at).rev().take(3).take_while(|before| is_at(tokens, *before, "AS")).count();
+    let follows_dot = at > run && has_at(tokens, at - run - 1, &Token::Period);
+    follows_dot != (run % 2 == 1)
+}
+
+/// `true` if this key word is at `at`, and is no name there.
+fn is_syntax(tokens: &[TokenWithSpan], at: usize, word: &str) -> bool {
+    is_at(tokens, at, word) && !is_label(tokens, at)
 }
 
 /// `true` if the token at `at` is a word that can name a table.

@@ -87,7 +87,10 @@ fn outer_word(tokens: &[TokenWithSpan], words: &[&str]) -> Option<usize> {
         }
         // The FROM of `IS [NOT] DISTINCT FROM` begins no clause.
         let compares = |first: &str| at >= 2 && super::words(tokens, at - 2, &[first, "DISTINCT"]);
-        depth == 0 && words.iter().any(|word| is_word(&t.token, word)) && !compares("IS") && !compares("NOT")
+        depth == 0
+            && words.iter().any(|word| super::is_syntax(tokens, at, word))
+            && !compares("IS")
+            && !compares("NOT")
     })
 }
 
