@@ -42,7 +42,9 @@ impl Cursor<'_> {
 
     /// Reads a query that ends before the token at index `end`.
     pub(super) fn query(&mut self, end: usize, clauses: &mut ExtraClauses) -> Result<Box<Query>> {
-        self.fragment(end, clauses, Parser::parse_query)
+        let mut query = self.fragment(end, clauses, Parser::parse_query)?;
+        super::returning::separate_in(&mut query);
+        Ok(query)
     }
 
     fn fragment<T>(

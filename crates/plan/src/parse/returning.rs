@@ -74,7 +74,8 @@ pub(super) fn separate(statement: &mut Statement) {
     list.insert(0, SelectItem::UnnamedExpr(aliases));
 }
 
-fn separate_in(query: &mut ast::Query) {
+/// The same for a query that is no statement of its own.
+pub(super) fn separate_in(query: &mut ast::Query) {
     for cte in query.with.iter_mut().flat_map(|with| &mut with.cte_tables) {
         separate_in(&mut cte.query);
     }
