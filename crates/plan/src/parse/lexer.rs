@@ -250,7 +250,8 @@ impl Lexer<'_> {
             b'$' if second.is_ascii_digit() => self.parameter(),
             b'$' => self.dollar_quoted(),
             b'0'..=b'9' => self.number(),
-            b'.' if second.is_ascii_digit() => self.number(),
+            // The second dot of a loop's `1..0x10` begins no fraction.
+            b'.' if second.is_ascii_digit() && !self.bytes[..self.at].ends_with(b".") => self.number(),
             b if begins_name(b) => Ok(self.name()),
             b':' if second == b':' => Ok(self.skip(2, Token::DoubleColon)),
             b':' if second == b'=' => Ok(self.skip(2, Token::Assignment)),

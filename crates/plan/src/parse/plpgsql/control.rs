@@ -144,7 +144,7 @@ impl Parser<'_> {
         let (start, line) = (self.c.at, self.line());
         let (tokens, sql) = self.text_until(|t| is_word(t, "LOOP") || *t == Token::SemiColon)?;
         self.expect_word("LOOP")?;
-        // `a..b`: two dots, of which the second may have been read with a number.
+        // `a..b`
         let mut depth = 0usize;
         let dots = tokens.iter().enumerate().position(|(at, token)| {
             match token.token {
@@ -152,9 +152,10 @@ impl Parser<'_> {
                 Token::RParen | Token::RBracket => depth -= 1,
                 _ => {}
             }
-            let is_dot =
-                |t: &Token| *t == Token::Period || matches!(t, Token::Number(n, _) if n.starts_with('.'));
-            depth == 0 && token.token == Token::Period && tokens.get(at + 1).is_some_and(|t| is_dot(&t.token))
+
+            depth == 0
+                && token.token == Token::Period
+                && tokens.get(at + 1).is_some_and(|t| t.token == Token::Period)
         });
         if let Some(dots) = dots {
             let variable = one("integer FOR loop")?;
