@@ -11,8 +11,8 @@ pub(super) fn lock(c: &mut Cursor<'_>) -> Result<Command> {
     let _ = c.word("TABLE");
     let mut tables = Vec::new();
     loop {
-        let _ = c.word("ONLY");
-        tables.push(table_name(c)?);
+        let in_parentheses = c.word("ONLY") && c.is(&Token::LParen);
+        tables.push(if in_parentheses { c.in_parentheses(table_name)? } else { table_name(c)? });
         c.token(&Token::Mul);
         if !c.token(&Token::Comma) {
             break;
