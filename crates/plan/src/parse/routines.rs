@@ -288,7 +288,7 @@ fn create(c: &mut Cursor<'_>, is_procedure: bool, or_replace: bool) -> Result<Cr
             }
         } else {
             let is_set = c.word("SETOF");
-            let ty = if c.word("TRIGGER") {
+            let ty = if c.peek_nth(1) != Some(&Token::Period) && c.word("TRIGGER") {
                 ResultType::Trigger
             } else {
                 ResultType::Type(with_parser(c, signature_type)?)

@@ -2,6 +2,7 @@
 
 use meridian_datum::Result;
 use sqlparser::ast;
+use sqlparser::tokenizer::Token;
 
 use super::commands::{TableName, table_name};
 use super::cursor::Cursor;
@@ -92,7 +93,10 @@ pub(super) fn read(c: &mut Cursor<'_>) -> Result<Subject> {
     if let Some(kind) = kind(OF_TABLE, c) {
         let name = table_name(c)?;
         c.expect_word("ON")?;
-        let kind = if kind == "CONSTRAINT" && c.word("DOMAIN") { "DOMAIN CONSTRAINT" } else { kind };
+        // A table or its schema may be called `domain`.
+        let is_name = c.is_phrase("DOMAIN IS") || c.peek_nth(1) == Some(&Token::Period);
+        let kind =
+            if kind == "CONSTRAINT" && !is_name && c.word("DOMAIN") { "DOMAIN CONSTRAINT" } else { kind };
         return Ok(Subject { kind, name, of: Some(table_name(c)?), arguments: None });
     }
     let kind = kind(PLAIN, c).or_else(|| self::kind(ROUTINES, c)).ok_or_else(|| c.error())?;
