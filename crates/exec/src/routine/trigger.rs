@@ -86,9 +86,16 @@ fn row_type(stmt: &Statement, table: &TableRef, region: Option<usize>) -> Fields
     let fields: Fields = columns().map(|c| (Arc::from(c.name.as_str()), declared_type(c))).collect();
     let collations: Vec<u32> =
         columns().map(|c| stmt.catalog.column_collation(&table.notes, c.id, &c.ty)).collect();
-    fields.with_collations(
+    let fields = fields.with_collations(
         collations.iter().map(|oid| (*oid > meridian_catalog::collation::DEFAULT).then_some(*oid)),
-    )
+    );
+    // Programs of earlier releases run under 15, and may pass NEW as a row of any type with such fields.
+    // The partitions of a table share the plans of their trigger, which a type for each would multiply.
+    let is_named = table.partition.is_none() && stmt.session.profile().postgres_version.is_18();
+    match is_named.then(|| stmt.catalog.user_type(table.id.0)).flatten() {
+        Some(ty) => fields.within_type(ty),
+        None => fields,
+    }
 }
 
 /// `tableoid` and `ctid` of NEW or OLD. The `ctid` is NULL while the row has no key, and for a view.

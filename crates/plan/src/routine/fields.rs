@@ -51,6 +51,15 @@ impl Fields {
         self.row_type.clone().unwrap_or_else(anonymous)
     }
 
+    /// The same fields as those of a row of `ty`, if that type has their names and their kinds of values.
+    pub fn within_type(self, ty: DataType) -> Fields {
+        let fits = self.len() == ty.fields().len()
+            && self.iter().zip(ty.fields().iter()).all(|((name, own), field)| {
+                **name == *field.name && own.of_values().same_type(&field.ty.of_values())
+            });
+        if fits { Fields { row_type: Some(ty), ..self } } else { self }
+    }
+
     /// The same fields with these collations.
     pub fn with_collations(self, collations: impl Iterator<Item = Option<u32>> + Clone) -> Fields {
         let has_any = collations.clone().any(|collation| collation.is_some());
