@@ -62,7 +62,7 @@ fn zero_step() -> SqlError {
 }
 
 impl Series {
-    fn new(ty: &DataType, args: &[Datum]) -> Result<Option<Series>> {
+    fn new(eval: &EvalContext, ty: &DataType, args: &[Datum]) -> Result<Option<Series>> {
         let [start, stop, step, zone @ ..] = args else {
             return Err(SqlError::internal("generate_series is planned with three arguments"));
         };
@@ -96,6 +96,10 @@ impl Series {
             [] => lookup_operator("+", Some(&left), &step_type)?,
             _ => meridian_datum::lookup_function("date_add", &[left, step_type, DataType::Text])?,
         };
+        if let [zone] = zone {
+            // An unknown zone is an error even if the series is empty.
+            add.call(eval, &[Datum::TimestampTz(0), zero, zone.clone()])?;
+        }
         Ok(Some(Series {
             next: Some(start.clone()),
             stop: stop.clone(),
@@ -172,7 +176,7 @@ fn subscripts(array: &Datum, dimension: Option<i64>) -> Vec<Vec<Datum>> {
 fn computed(eval: &EvalContext, function: &SetFunction, args: &[Datum], types: &[DataType]) -> Result<Rows> {
     let rows = match function {
         SetFunction::GenerateSeries(ty) => {
-            return Ok(match Series::new(ty, args)? {
+            return Ok(match Series::new(eval, ty, args)? {
                 Some(series) => Rows::Series(series),
                 None => Rows::List(Vec::new().into_iter()),
             });
