@@ -42,6 +42,17 @@ pub(super) fn places(sql: &str) -> impl Iterator<Item = (Token, std::ops::Range<
     .fuse()
 }
 
+/// The tokens of a text as they are written, and then all that follows the last one that can be read.
+pub(crate) fn spellings(sql: &str) -> Vec<&str> {
+    let (mut all, mut end) = (Vec::new(), 0);
+    for (_, place) in places(sql) {
+        end = place.end;
+        all.push(&sql[place]);
+    }
+    all.push(sql[end..].trim());
+    all
+}
+
 /// The contents of the `/* */` comments before the first token of a text.
 pub(super) fn leading_comments(sql: &str) -> Vec<&str> {
     let mut lexer = Lexer { sql, bytes: sql.as_bytes(), at: 0, known: (0, 1) };

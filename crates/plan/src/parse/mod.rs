@@ -97,6 +97,7 @@ pub(crate) use grants::{GrantSyntax, GrantTarget, PrivilegeSyntax};
 pub(crate) use hints::HintSyntax;
 pub(crate) use keywords::{Category, all as key_words, key_word};
 pub(crate) use large_objects::LargeObjectSyntax;
+pub(crate) use lexer::spellings;
 pub use lexer::with_escape_strings;
 pub(crate) use limits::too_complex;
 pub use masked::{masked, without_passwords};

@@ -15,7 +15,7 @@ use crate::bind::{At, names_of};
 use crate::ddl::{Ddl, NewColumn};
 use crate::parse::{
     CreateRoutine, ParameterSyntax, ResultType, RoutineChange, RoutineName, RoutineOptions, RoutineSyntax,
-    TableName, routine_language,
+    TableName, routine_language, spellings,
 };
 use crate::routine::syntax::TypeName;
 
@@ -36,12 +36,13 @@ impl DdlBinder<'_> {
             _ => false,
         };
         let are_bound = old.bound_body().is_some() && new.bound_body().is_some();
-        let words = |r: &RoutineDesc| match are_bound {
-            true => r.code().into_owned(),
-            false => r.body.split_whitespace().collect::<Vec<_>>().join(" "),
+        let has_same_body = match are_bound {
+            true => old.code() == new.code(),
+            false => spellings(&old.body) == spellings(&new.body),
         };
-        let meaning = |r: &RoutineDesc| (words(r), r.language, r.is_strict, r.is_definer);
-        let is_same = meaning(old) == meaning(new)
+        let traits = |r: &RoutineDesc| (r.language, r.is_strict, r.is_definer);
+        let is_same = has_same_body
+            && traits(old) == traits(new)
             && old.inputs().zip(new.inputs()).all(|(a, b)| a.default.is_none() || a.default == b.default)
             && [old.volatility, meridian_catalog::RoutineVolatility::Immutable].contains(&new.volatility)
             && (old.settings == new.settings
