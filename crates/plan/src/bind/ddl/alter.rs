@@ -5,7 +5,7 @@ use meridian_datum::{Result, SqlError, SqlState};
 use sqlparser::ast;
 
 use super::DdlBinder;
-use super::alter_order::{fold_validations, in_binding_order};
+use super::alter_order::{fold_validations, foreign_key_of, in_binding_order};
 use super::alter_rename::{free_row_id, generated_over, rename_column, renamed};
 use super::column::refuse_system_name;
 use super::parameters::check_parameter;
@@ -87,7 +87,10 @@ impl DdlBinder<'_> {
             operations.iter().try_for_each(|op| super::materialized::check_action(table, op))?;
         }
         let mut actions = Vec::with_capacity(operations.len());
-        for op in in_binding_order(operations, table) {
+        let (early, late) = in_binding_order(operations, table);
+        let mut keys: Vec<&Constraint> = Vec::new();
+        for op in early {
+            let width = d.columns.len();
             match op {
                 TableAction::DropConstraint { name, cascade: false, .. }
                     if passes_keys_on(table, name, operations) =>
@@ -98,7 +101,15 @@ impl DdlBinder<'_> {
                 }
                 _ => self.alter_action(table, op, &mut d, &mut actions)?,
             }
+            // A column that IF NOT EXISTS skips brings no key.
+            if let TableAction::AddColumn { column, .. } = op
+                && d.columns.len() > width
+            {
+                keys.extend(column.options.iter().filter_map(foreign_key_of));
+            }
         }
+        keys.into_iter().try_for_each(|key| self.add_constraint(table, key, false, &mut d, &mut actions))?;
+        late.into_iter().try_for_each(|op| self.alter_action(table, op, &mut d, &mut actions))?;
         if table.notes.skips_all_keys() && actions.iter().any(|a| matches!(a, AlterAction::AddForeignKey(_)))
         {
             let message = format!(
@@ -393,7 +404,8 @@ impl DdlBinder<'_> {
             return Err(SqlError::new(SqlState::DUPLICATE_COLUMN, message));
         }
         // The constraints of a virtual column must see its expression, wherever that stands.
-        let mut options: Vec<&ColumnOption> = c.options.iter().collect();
+        let mut options: Vec<&ColumnOption> =
+            c.options.iter().filter(|option| foreign_key_of(option).is_none()).collect();
         options.sort_by_key(|option| !matches!(option, ColumnOption::Generated { is_virtual: true, .. }));
         self.column_def(c, &options, d)?;
         let column = d.columns.last().expect("column_def has added it").clone();

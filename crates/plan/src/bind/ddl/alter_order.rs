@@ -4,7 +4,7 @@ use meridian_catalog::TableDesc;
 
 use crate::bind::name_of;
 use crate::parse::IdentityChange;
-use crate::parse::ddl::{ColumnChange, ColumnOption, ConstraintKind, NotNullChange, TableAction};
+use crate::parse::ddl::{ColumnChange, ColumnOption, Constraint, ConstraintKind, NotNullChange, TableAction};
 
 /// Actions of one pass keep their written order.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -26,12 +26,16 @@ enum Pass {
     ForeignKeys,
 }
 
-/// `true` if new columns may depend on earlier actions: for a name that RENAME frees, or for the key of their REFERENCES.
+/// `true` if new columns may depend on earlier actions, for a name that RENAME frees.
 fn holds_columns_in_place(op: &TableAction) -> bool {
-    let refers = |option: &ColumnOption| matches!(option, ColumnOption::Constraint(c) if matches!(c.kind, ConstraintKind::ForeignKey(_)));
-    match op {
-        TableAction::AddColumn { column, .. } => column.options.iter().any(refers),
-        other => matches!(other, TableAction::RenameColumn { .. }),
+    matches!(op, TableAction::RenameColumn { .. })
+}
+
+/// The constraint of a column's REFERENCES, which is bound with the statement's other foreign keys.
+pub(super) fn foreign_key_of(option: &ColumnOption) -> Option<&Constraint> {
+    match option {
+        ColumnOption::Constraint(key) if matches!(key.kind, ConstraintKind::ForeignKey(_)) => Some(key),
+        _ => None,
     }
 }
 
@@ -85,10 +89,14 @@ fn pass_of(op: &TableAction, all: &[TableAction], table: &TableDesc) -> Pass {
     }
 }
 
-pub(super) fn in_binding_order<'a>(all: &'a [TableAction], table: &TableDesc) -> Vec<&'a TableAction> {
+/// The actions before the foreign keys, and the others.
+pub(super) fn in_binding_order<'a>(
+    all: &'a [TableAction],
+    table: &TableDesc,
+) -> (Vec<&'a TableAction>, Vec<&'a TableAction>) {
     let mut ordered: Vec<&TableAction> = all.iter().collect();
     ordered.sort_by_cached_key(|op| pass_of(op, all, table));
-    ordered
+    ordered.into_iter().partition(|op| pass_of(op, all, table) < Pass::ForeignKeys)
 }
 
 /// Turns ADD CONSTRAINT and VALIDATE CONSTRAINT of one name into the addition of a valid constraint.
