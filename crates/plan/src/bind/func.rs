@@ -12,7 +12,7 @@ use sqlparser::ast::{self, FunctionArg, FunctionArgExpr, FunctionArguments};
 use super::arguments::{Named, has_parameters, in_order};
 use super::expr::{Cx, position};
 use super::extension::{extension_filling, extension_of_rows, is_overloaded_by_citext};
-use super::json::{JsonRows, makes_json};
+use super::json::makes_json;
 use super::text::Choice;
 use super::{At, Binder, Resolver, function_names, name_of, pos, position_of};
 use crate::expr::Expr;
@@ -211,15 +211,6 @@ impl Binder<'_> {
         if let Some(action) = self.merge_action(&call, cx, at)? {
             return Ok(action);
         }
-        let is_set =
-            super::table_function::is_set_returning(&call.name) && !self.resolver.is_free_name(&call.name);
-        let is_of_json = JsonRows::named(&call.name).is_some_and(JsonRows::needs_rows);
-        if is_set || is_of_json || self.yields_rows(&call.written) {
-            return match &cx.functions {
-                Some(_) => self.set_returning(&call, cx),
-                None => Err(super::set_functions::misplaced(cx, at)),
-            };
-        }
         let bind_args = |b: &mut Self, cx: &mut Cx<'_, '_>| {
             let bind = |a: &&ast::Expr| Ok((b.expr(a, cx)?, position(a)));
             call.args.iter().map(bind).collect::<Result<Vec<_>>>()
@@ -229,6 +220,9 @@ impl Binder<'_> {
         } else {
             bind_args(self, cx)?
         };
+        if self.gives_set(&call, &args).at(at)? {
+            return self.set_returning(&call, args, cx);
+        }
         if call.name == "row_to_json"
             && let (Some(written), Some((value, _))) = (call.args.first(), args.first_mut())
             && let Some(row) = self.row_around(written, value, cx.scope)

@@ -7,9 +7,10 @@
 use meridian_datum::{DataType, Result, SqlError, SqlState};
 use sqlparser::ast;
 
-use super::expr::{Cx, position};
+use super::expr::Cx;
 use super::func::CallSyntax;
 use super::json::JsonRows;
+use super::table_function::is_set_returning;
 use super::{At, Binder, name_of, pos, row};
 use crate::expr::Expr;
 use crate::logical::{ColId, ColSet, Rel};
@@ -100,11 +101,34 @@ fn step_together(rel: Rel, mut calls: Vec<SetCall>) -> Rel {
 }
 
 impl Binder<'_> {
-    /// A call of a set-returning function where a select list gathers them.
-    pub(super) fn set_returning(&mut self, call: &CallSyntax<'_>, cx: &mut Cx<'_, '_>) -> Result<Expr> {
-        let mut args = Vec::with_capacity(call.args.len());
-        for a in &call.args {
-            args.push((self.expr(a, cx)?, position(a)));
+    /// `true` if a call with these arguments yields rows. The overloads of a name may differ in that.
+    pub(super) fn gives_set(&self, call: &CallSyntax<'_>, args: &[(Expr, u32)]) -> Result<bool> {
+        let is_set = is_set_returning(&call.name) && !self.resolver.is_free_name(&call.name);
+        let is_built_in = is_set || JsonRows::named(&call.name).is_some_and(JsonRows::needs_rows);
+        if !is_built_in && !self.yields_rows(&call.written) {
+            return Ok(false);
+        }
+        let (mut args, mut names) = (args.to_vec(), call.names.clone());
+        super::params::drop_out_placeholders(&mut args, &mut names);
+        let mut given = Vec::with_capacity(args.len());
+        for (at, (value, _)) in args.iter().enumerate() {
+            let domain = call.args.get(at).and_then(|written| self.domain_of(written));
+            let ty = domain.filter(|domain| domain.same_type(&value.ty())).unwrap_or_else(|| value.ty());
+            given.push((names.get(at).cloned().flatten(), ty));
+        }
+        let chosen = self.resolver.chosen_routine(&call.written, &given, call.variadic)?;
+        Ok(chosen.map_or(is_built_in, |routine| routine.returns_set))
+    }
+
+    /// A call of a set-returning function, which only a select list can gather.
+    pub(super) fn set_returning(
+        &mut self,
+        call: &CallSyntax<'_>,
+        args: Vec<(Expr, u32)>,
+        cx: &mut Cx<'_, '_>,
+    ) -> Result<Expr> {
+        if cx.functions.is_none() {
+            return Err(misplaced(cx, call.position));
         }
         let base = args.first().map(|(a, _)| a.ty()).filter(|_| JsonRows::named(&call.name).is_some());
         let (mut function, args, outputs) = self.function_rows(
@@ -155,7 +179,7 @@ impl Binder<'_> {
             value = self.make_domain(value, &routine.result, meridian_datum::CastContext::Implicit, 0)?;
             self.declare_result(&routine.result);
         }
-        let functions = cx.functions.as_mut().expect("asked by the caller");
+        let functions = cx.functions.as_mut().expect("checked above");
         let mut used = ColSet::new();
         args.iter().for_each(|a| a.collect_cols(&mut used));
         let below = functions.0.iter().filter(|c| c.is_among(&used)).map(|c| c.level + 1).max();
@@ -190,7 +214,8 @@ impl Binder<'_> {
             over: None,
             position: at,
         };
-        self.set_returning(&call, cx).ok()
+        let args = vec![(self.expr(&row, cx).ok()?, at)];
+        self.set_returning(&call, args, cx).ok()
     }
 
     /// Binds operands that may not be evaluated for a row, among which no function can add rows.
@@ -210,7 +235,7 @@ impl Binder<'_> {
 }
 
 /// The error of a set-returning function that has no place for its rows.
-pub(super) fn misplaced(cx: &Cx<'_, '_>, at: u32) -> SqlError {
+fn misplaced(cx: &Cx<'_, '_>, at: u32) -> SqlError {
     use super::expr::Clause;
     let message = match (cx.refuses_sets, cx.clause) {
         (Some(what), _) => format!("set-returning functions are not allowed in {what}"),
