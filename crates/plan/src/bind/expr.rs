@@ -300,11 +300,7 @@ impl Binder<'_> {
         cx: &mut Cx<'_, '_>,
     ) -> Result<Expr> {
         let symbol = match op {
-            UnaryOperator::Not => {
-                let inner = self.expr(e, cx)?;
-                let inner = self.coerce_bool(inner, "NOT", position(e))?;
-                return Ok(negate(inner));
-            }
+            UnaryOperator::Not => return self.negation(e, cx),
             UnaryOperator::Minus => {
                 if let Some(literal) = self.negative_literal(e)? {
                     return Ok(literal);

@@ -39,6 +39,7 @@ mod command;
 pub(crate) mod commit_timestamp;
 mod composite;
 mod computed_rights;
+mod connective;
 mod constructs;
 mod copy;
 mod correlated_with;
@@ -197,7 +198,8 @@ pub(crate) struct Binder<'a> {
     invoker: Option<String>,
     /// All column references in binding order, for errors about ungrouped columns.
     col_refs: Vec<ColRef>,
-    /// No function is inlined, so that the bound expression shows which ones it calls.
+    /// No function is inlined, so that the bound expression shows which ones it calls. Over grouping sets, the operands
+    /// of AND, OR and NOT stay whole too.
     keeps_calls: bool,
     /// Records what each syntax node resolves to. Set only for SQL that will be printed and stored.
     findings: Option<Box<Findings>>,

@@ -1,4 +1,4 @@
-//! Operators: overloads, AND and OR, comparisons of rows, IN, BETWEEN, LIKE, ANY and ALL over arrays.
+//! Operators: overloads, comparisons of rows, IN, BETWEEN, LIKE, ANY and ALL over arrays.
 
 use std::sync::Arc;
 
@@ -181,27 +181,6 @@ impl Binder<'_> {
             ends.extend([from, to]);
         }
         self.call_named("overlaps", ends, at)
-    }
-
-    /// A chain of AND or OR, read without recursion along the chain.
-    fn connective(&mut self, whole: &ast::Expr, op: &BinaryOperator, cx: &mut Cx<'_, '_>) -> Result<Expr> {
-        let mut operands = Vec::new();
-        let mut e = whole;
-        while let ast::Expr::BinaryOp { left, op: o, right } = e {
-            if o != op {
-                break;
-            }
-            operands.push(&**right);
-            e = left;
-        }
-        operands.push(e);
-        let name = if *op == BinaryOperator::And { "AND" } else { "OR" };
-        let mut parts = Vec::with_capacity(operands.len());
-        for o in operands.into_iter().rev() {
-            let bound = self.expr(o, cx)?;
-            parts.push(self.coerce_bool(bound, name, position(o))?);
-        }
-        Ok(if name == "AND" { conjunction(parts) } else { disjunction(parts) })
     }
 
     /// A comparison or other operator; rows are compared field by field.
