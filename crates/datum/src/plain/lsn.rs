@@ -56,8 +56,8 @@ fn of(value: &Datum) -> Decimal {
 }
 
 fn at(value: &Decimal) -> Result<Datum> {
-    if value.is_nan() {
-        let message = "cannot convert NaN to pg_lsn";
+    if !value.is_finite() {
+        let message = format!("cannot convert {} to pg_lsn", if value.is_nan() { "NaN" } else { "infinity" });
         return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message));
     }
     let whole = value.round(0).to_big_integer().and_then(|v| u64::try_from(v).ok());

@@ -127,6 +127,11 @@ fn from_number(_: &EvalContext, value: &Datum, _: i32) -> Result<Datum> {
         Datum::Numeric(v) => v.clone(),
         other => panic!("a number was expected, found {other:?}"),
     };
+    if !number.is_finite() {
+        let message =
+            format!("cannot convert {} to bigint", if number.is_nan() { "NaN" } else { "infinity" });
+        return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message));
+    }
     let cents = number.mul(&Decimal::from(100))?.round(0).to_i64();
     cents.map(money).ok_or_else(|| SqlError::out_of_range("bigint"))
 }
