@@ -252,7 +252,7 @@ fn distance(a: &[Datum]) -> Result<Datum> {
     let distance = if x.value >= y.value {
         i64::try_from(x.value - y.value).ok()
     } else {
-        i64::try_from(y.value - x.value).ok().map(i64::wrapping_neg)
+        u64::try_from(y.value - x.value).ok().and_then(|apart| 0_i64.checked_sub_unsigned(apart))
     };
     distance
         .map(Datum::Int)
