@@ -150,7 +150,7 @@ fn read(text: &str, is_network: bool) -> Result<Address> {
         Some((host, length)) => {
             let is_number =
                 !length.is_empty() && length.len() <= 3 && length.bytes().all(|b| b.is_ascii_digit());
-            let has_zero = length.len() > 1 && length.starts_with('0');
+            let has_zero = host.contains(':') && length.len() > 1 && length.starts_with('0');
             let length = length.parse::<u32>().ok().filter(|_| is_number && !has_zero);
             (host, Some(length.ok_or_else(invalid)?))
         }
