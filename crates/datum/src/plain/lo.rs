@@ -4,8 +4,9 @@ use super::{Cast, PlainType, comparisons, plain};
 use crate::cast::CastContext::{Assignment, Implicit};
 use crate::datum::Datum;
 use crate::error::{Result, SqlError};
+use crate::format::parse_text;
 use crate::func::{FunctionDef, Ty, def};
-use crate::types::{TypeCategory, TypeInfo};
+use crate::types::{DataType, TypeCategory, TypeInfo};
 
 pub(super) static LO: PlainType = PlainType {
     info: TypeInfo {
@@ -17,8 +18,8 @@ pub(super) static LO: PlainType = PlainType {
         category: TypeCategory::Numeric,
         ..super::xid::XID.info
     },
-    read: |_, text| {
-        let oid: u32 = text.trim().parse().map_err(|_| SqlError::invalid_text("oid", text))?;
+    read: |ctx, text| {
+        let oid = parse_text(ctx, text, &DataType::Oid)?.as_int().unwrap_or_default() as u32;
         Ok(oid.to_be_bytes().to_vec())
     },
     ..super::xid::XID
