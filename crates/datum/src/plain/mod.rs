@@ -369,7 +369,8 @@ impl Plain {
         let modifier = modifier.ok_or_else(|| {
             SqlError::invalid_parameter(format!("length for type {name} must be at least 1"))
         })?;
-        Ok(self.with_modifier(modifier))
+        // Times have microseconds.
+        Ok(self.with_modifier(if name == "timetz" { modifier.min(6) } else { modifier }))
     }
 
     /// Reads a value's text.
