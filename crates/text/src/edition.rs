@@ -4,6 +4,7 @@
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Edition {
     /// The rules before cluster version 6: other marks, the libraries' stems as they are, and lexemes of any length.
+    /// The options of a headline have no `E'...'`, and halve backslashes in double quotes too.
     Earlier,
     Current,
 }

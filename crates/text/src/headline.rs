@@ -41,7 +41,8 @@ impl Default for HeadlineOptions {
 }
 
 /// Reads `name = value, ...`. Values with spaces or commas stand in quotes.
-fn pairs(text: &str) -> Result<Vec<(String, String)>> {
+/// Within `'...'` and `E'...'`, two backslashes are one.
+fn pairs(text: &str, edition: Edition) -> Result<Vec<(String, String)>> {
     let malformed = || syntax(format!("invalid parameter list format: \"{text}\""));
     let mut chars = text.chars().peekable();
     let mut pairs = Vec::new();
@@ -68,12 +69,16 @@ fn pairs(text: &str) -> Result<Vec<(String, String)>> {
             return Err(malformed());
         }
         while chars.next_if(|c| is_space(*c)).is_some() {}
+        let is_current = edition == Edition::Current;
+        if is_current && chars.clone().take(2).eq(['E', '\'']) {
+            chars.next();
+        }
         let mut value = String::new();
         match chars.next().ok_or_else(malformed)? {
             quote @ ('\'' | '"') => loop {
                 match chars.next().ok_or_else(malformed)? {
                     c if c == quote && chars.next_if_eq(&quote).is_none() => break,
-                    '\\' => {
+                    '\\' if quote == '\'' || !is_current => {
                         chars.next_if_eq(&'\\');
                         value.push('\\');
                     }
@@ -96,10 +101,10 @@ impl HeadlineOptions {
     ///
     /// # Errors
     /// The text may be malformed, a name unknown, and a number out of range.
-    pub fn read(text: &str) -> Result<HeadlineOptions> {
+    pub fn read(text: &str, edition: Edition) -> Result<HeadlineOptions> {
         let mut options = HeadlineOptions::default();
         let (mut max, mut min, mut short, mut fragments) = (35, 15, 3, 0);
-        for (name, value) in pairs(text)? {
+        for (name, value) in pairs(text, edition)? {
             let number = || {
                 value.trim().parse::<i32>().map_err(|_| Error {
                     kind: ErrorKind::Number,

@@ -230,12 +230,12 @@ fn ranks_are_those_of_postgresql() {
 fn headlines_mark_words() {
     let shown = |options: &str, text: &str, wanted: &str| {
         let query = query(english(), wanted).unwrap();
-        headline(english(), text, &query, &HeadlineOptions::read(options).unwrap())
+        headline(english(), text, &query, &HeadlineOptions::read(options, crate::Edition::Current).unwrap())
     };
     assert_eq!(shown("", "A cat sat on the mat", "cats & mat"), "A <b>cat</b> sat on the <b>mat</b>");
     assert_eq!(shown("StartSel=[, StopSel=]", "cats!", "cat"), "[cats]!");
-    assert!(HeadlineOptions::read("MaxWords=3").is_err());
-    assert!(HeadlineOptions::read("Colour=red").is_err());
+    assert!(HeadlineOptions::read("MaxWords=3", crate::Edition::Current).is_err());
+    assert!(HeadlineOptions::read("Colour=red", crate::Edition::Current).is_err());
 }
 
 #[test]

@@ -1,6 +1,6 @@
 //! Functions that make queries, and what documents and queries give together.
 
-use meridian_text::{HeadlineOptions, Weights};
+use meridian_text::{HeadlineOptions, Lexizer, Weights};
 
 use super::*;
 use crate::func::changed_strings;
@@ -58,7 +58,8 @@ fn ranked(rank: Rank, weights: &Weights, a: &[Datum]) -> Result<Datum> {
 /// The text, the query, and options.
 pub(super) fn headline(config: &Configuration, a: &[Datum]) -> Result<Datum> {
     let query = query(&a[1]);
-    let options = a.get(2).map_or(Ok(HeadlineOptions::default()), |o| HeadlineOptions::read(text(o)));
+    let options =
+        a.get(2).map_or(Ok(HeadlineOptions::default()), |o| HeadlineOptions::read(text(o), config.edition()));
     let options = options.map_err(sql_error)?;
     Ok(Datum::from(meridian_text::headline(config, text(&a[0]), &query, &options)))
 }
@@ -66,7 +67,8 @@ pub(super) fn headline(config: &Configuration, a: &[Datum]) -> Result<Datum> {
 /// The same for each string of a document.
 pub(super) fn json_headline(config: &Configuration, a: &[Datum]) -> Result<Datum> {
     let query = query(&a[1]);
-    let options = a.get(2).map_or(Ok(HeadlineOptions::default()), |o| HeadlineOptions::read(text(o)));
+    let options =
+        a.get(2).map_or(Ok(HeadlineOptions::default()), |o| HeadlineOptions::read(text(o), config.edition()));
     let options = options.map_err(sql_error)?;
     changed_strings(&a[0], &|text| meridian_text::headline(config, text, &query, &options))
 }
