@@ -96,7 +96,7 @@ fn overlay(a: &[Datum]) -> Result<Datum> {
 /// LIKE, byte by byte: as if each was a letter.
 fn like(a: &[Datum]) -> Result<bool> {
     let letters = |d: &Datum| bytes(d).iter().map(|byte| char::from(*byte)).collect::<String>();
-    Ok(LikePattern::compile(&letters(&a[1]), false)?.matches(&letters(&a[0])))
+    LikePattern::match_once(&letters(&a[1]), &letters(&a[0]), false)
 }
 
 /// `LIKE pattern ESCAPE e`, byte by byte.

@@ -20,7 +20,7 @@ shortcut! {
 }
 
 fn like(a: &[Datum], insensitive: bool) -> Result<bool> {
-    LikePattern::compile(text(&a[1]), insensitive).map(|p| p.matches(text(&a[0])))
+    LikePattern::match_once(text(&a[1]), text(&a[0]), insensitive)
 }
 
 const fn like_def(
@@ -74,7 +74,18 @@ enum Part {
 }
 
 impl LikePattern {
-    /// Compiles a pattern with `\` as its escape.
+    /// Matches one text. A lone escape at the pattern's end matches nothing. As in PostgreSQL, it is an error only for a
+    /// text that matches up to there and goes on.
+    pub(crate) fn match_once(pattern: &str, s: &str, insensitive: bool) -> Result<bool> {
+        let lone_escape = match LikePattern::compile(pattern, insensitive) {
+            Ok(compiled) => return Ok(compiled.matches(s)),
+            Err(error) => error,
+        };
+        let reaching = format!("{}_%", &pattern[..pattern.len() - 1]);
+        if LikePattern::compile(&reaching, insensitive)?.matches(s) { Err(lone_escape) } else { Ok(false) }
+    }
+
+    /// Compiles a pattern with `\` as its escape. It fails only for a lone escape at the end.
     pub(crate) fn compile(pattern: &str, insensitive: bool) -> Result<LikePattern> {
         let folded;
         let pattern = if insensitive {

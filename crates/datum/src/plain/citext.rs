@@ -97,7 +97,7 @@ const fn own(name: &'static str, args: &'static [Ty], result: Ty, eval: ScalarFn
 }
 
 fn like(a: &[Datum]) -> Result<bool> {
-    Ok(LikePattern::compile(text(&a[1]), true)?.matches(text(&a[0])))
+    LikePattern::match_once(text(&a[1]), text(&a[0]), true)
 }
 
 fn fits(a: &[Datum]) -> Result<bool> {
