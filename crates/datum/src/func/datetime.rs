@@ -451,12 +451,16 @@ pub(crate) fn check_finite_zone(s: Span) -> Result<()> {
     Err(SqlError::invalid_parameter(format!("interval time zone \"{sign}infinity\" must be finite")))
 }
 
-fn zone_of_interval(s: Span) -> Result<TimeZone> {
+/// Moves a timestamp into or out of a zone that is given as an interval.
+fn at_offset(a: &[Datum], convert: fn(&TimeZone, i64) -> i64) -> Result<i64> {
+    let (s, us) = (interval(&a[0]), stamp(&a[1]));
     check_finite_zone(s)?;
     if s.months != 0 || s.days != 0 {
         return Err(SqlError::invalid_parameter("interval time zone must not include months or days"));
     }
-    Ok(TimeZone::Fixed((s.us / US_PER_SECOND) as i32))
+    let zone = TimeZone::Fixed((s.us / US_PER_SECOND) as i32);
+    // An offset of years can saturate the conversion, which would look like an infinity.
+    if is_infinite(us) { Ok(us) } else { check_timestamp(Some(convert(&zone, us))) }
 }
 
 fn justified(s: Span, how: fn(Span) -> Result<Span>) -> Result<Datum> {
@@ -653,12 +657,8 @@ pub(super) const FUNCTIONS: &[FunctionDef] = &[
     def("timezone", &[Text, Timestamp], TimestampTz, |ctx, a| {
         in_range(zone_named(ctx, text(&a[0]))?.to_utc(stamp(&a[1]))).map(tz)
     }),
-    def("timezone", &[Interval, TimestampTz], Timestamp, |_, a| {
-        in_range(zone_of_interval(interval(&a[0]))?.to_local(stamp(&a[1]))).map(ts)
-    }),
-    def("timezone", &[Interval, Timestamp], TimestampTz, |_, a| {
-        in_range(zone_of_interval(interval(&a[0]))?.to_utc(stamp(&a[1]))).map(tz)
-    }),
+    def("timezone", &[Interval, TimestampTz], Timestamp, |_, a| at_offset(a, TimeZone::to_local).map(ts)),
+    def("timezone", &[Interval, Timestamp], TimestampTz, |_, a| at_offset(a, TimeZone::to_utc).map(tz)),
     def("isfinite", &[Date], Bool, |_, a| {
         let d = date(&a[0]);
         Ok(Datum::Bool(d != i32::MIN && d != i32::MAX))
