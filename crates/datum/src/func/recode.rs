@@ -36,7 +36,8 @@ pub(super) const FUNCTIONS: &[FunctionDef] = &[
         let (from, to) = (page(&a[1], "source")?, page(&a[2], "destination")?);
         // SQL_ASCII says nothing about bytes, so they stay as they are.
         let is_raw = |name: &Datum| Encoding::named(text(name)) == Some(Encoding::SqlAscii);
-        if is_raw(&a[2]) && from.is_some() || is_raw(&a[1]) && to.is_some() {
+        let stays_raw = is_raw(&a[1]) && is_raw(&a[2]) && !bytes(&a[0]).contains(&0);
+        if stays_raw || is_raw(&a[2]) && from.is_some() || is_raw(&a[1]) && to.is_some() {
             return Ok(a[0].clone());
         }
         encoded(&decoded(bytes(&a[0]), from)?, to)
