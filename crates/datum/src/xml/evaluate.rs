@@ -154,6 +154,13 @@ impl<'t, 'n> Context<'t, 'n> {
                 // Rust's sum of no numbers is -0.
                 Ok(Value::Number(0.0 + numbers(nodes, self.rules).into_iter().sum::<f64>()))
             }
+            // The library would take any prefix of the node's namespace, and not the written one.
+            (None, "name", []) if self.rules == Numbers::Postgres => {
+                Ok(Value::String(self.node.written_name()))
+            }
+            (None, "name", [Value::NodeSet(nodes)]) if self.rules == Numbers::Postgres => {
+                Ok(Value::String(nodes.first().map(|node| node.written_name()).unwrap_or_default()))
+            }
             (_, name, _) => {
                 let converted = args.into_iter().enumerate().map(|(at, arg)| self.argument(name, at, arg));
                 self.call_library(&call.name, converted.collect())

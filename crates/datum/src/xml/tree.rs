@@ -99,6 +99,12 @@ impl<'t> Node<'t> {
         Node { tree: self.tree, index, declaration: None }
     }
 
+    /// Its name with the prefix that the document gives it. Empty for a node without a name.
+    pub(super) fn written_name(self) -> String {
+        meridian_budget::reserve(self.record().name.len());
+        self.record().name.clone()
+    }
+
     /// Its namespace and its local name.
     pub(super) fn name(self) -> Option<(Option<&'t str>, &'t str)> {
         let record = self.record();
