@@ -122,7 +122,7 @@ fn incomparable(a: &Datum, b: &Datum) -> ! {
 /// mistake. `Ord` has no errors: this one unwinds, without the panic hook, to where the statement's panics are caught.
 fn compare_fields(a: &crate::RecordValue, b: &crate::RecordValue) -> Ordering {
     for (at, (x, y)) in a.iter().zip(b.iter()).enumerate() {
-        if x.rank() != y.rank() && !x.is_null() && !y.is_null() {
+        if are_dissimilar(x, y) {
             let [x, y] = [a, b].map(|row| {
                 let own = row.typed(&crate::DataType::Record).nth(at);
                 own.map(|(_, ty)| ty.without_modifier().to_string()).unwrap_or_default()
@@ -141,6 +141,18 @@ fn compare_fields(a: &crate::RecordValue, b: &crate::RecordValue) -> Ordering {
         mismatch("cannot compare record types with different numbers of columns".to_owned());
     }
     Ordering::Equal
+}
+
+/// `true` for values of different representations, and for arrays of such values.
+fn are_dissimilar(a: &Datum, b: &Datum) -> bool {
+    match (a, b) {
+        (Datum::Null, _) | (_, Datum::Null) => false,
+        (Datum::Array(a), Datum::Array(b)) => {
+            let mut pairs = a.elements().iter().zip(b.elements());
+            pairs.find(|(x, y)| !x.is_null() && !y.is_null()).is_some_and(|(x, y)| are_dissimilar(x, y))
+        }
+        _ => a.rank() != b.rank(),
+    }
 }
 
 #[cold]
