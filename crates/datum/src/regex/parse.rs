@@ -184,7 +184,9 @@ impl Parser<'_> {
         };
         let bad = || invalid("invalid repetition count(s)");
         self.rest = self.trimmed(self.rest);
-        let min = number(self).ok_or_else(bad)?;
+        // Only a basic expression gets here without a digit.
+        let has_least = self.rest.starts_with(|c: char| c.is_ascii_digit());
+        let min = if has_least { number(self).ok_or_else(bad)? } else { 0 };
         let (max, chooses) = if self.eat(",") {
             self.rest = self.trimmed(self.rest);
             let open = !self.rest.starts_with(|c: char| c.is_ascii_digit());
@@ -535,5 +537,9 @@ fn collating_element(name: &str) -> Option<char> {
         ("tilde", '~'),
         ("DEL", '\x7f'),
     ];
-    NAMES.iter().find(|(n, _)| *n == name).map(|(_, c)| *c)
+    // The first characters of ASCII. The last four of them also count down from `IS4`.
+    const CONTROLS: &str = "NUL SOH STX ETX EOT ENQ ACK BEL BS HT LF VT FF CR SO SI \
+        DLE DC1 DC2 DC3 DC4 NAK SYN ETB CAN EM SUB ESC FS GS RS US";
+    let controls = CONTROLS.split(' ').zip('\0'..' ').chain("IS4 IS3 IS2 IS1".split(' ').zip('\x1c'..' '));
+    NAMES.iter().copied().chain(controls).find(|(known, _)| *known == name).map(|(_, c)| c)
 }
