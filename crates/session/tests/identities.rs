@@ -125,6 +125,7 @@ async fn further_types_keep_their_results_until_all_nodes_agree() {
         ("cash_words(105::money) like '%hundred and%'", "false", "true"),
         ("l2_normalize('[1e-30]'::vector)", "[0]", "[1]"),
         ("split_part('a'::citext, '@', 2) is null", "false", "true"),
+        ("'1.2.3.4'::inet::citext", "1.2.3.4", "1.2.3.4/32"),
         ("translate('el'::citext, 'el', 'LX')", "LX", "XX"),
         ("replace('a'::citext, '', '-')", "a", "-a-"),
     ];

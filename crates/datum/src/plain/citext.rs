@@ -1,5 +1,6 @@
 //! `citext` of the extension of that name: text that is compared by its lower case, and shown as it was written.
 
+use super::signature::INET;
 use super::{Cast, PlainType, comparisons, in_parentheses, keep, split_hidden};
 use crate::cast::CastContext::{Assignment, Implicit};
 use crate::characters::{lower, to_lower, to_upper};
@@ -90,6 +91,7 @@ pub(super) const CASTS: &[Cast] = &[
         context: Assignment,
         eval: |_, v, _| Ok(CITEXT.value(bytes(text(v).trim_end_matches(' ')))),
     },
+    Cast { from: INET, to: C, context: Assignment, eval: |_, v, _| Ok(value(&super::inet::whole(v))) },
 ];
 
 const fn own(name: &'static str, args: &'static [Ty], result: Ty, eval: ScalarFn) -> FunctionDef {

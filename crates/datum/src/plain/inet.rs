@@ -139,7 +139,7 @@ fn address(value: &Datum) -> Address {
 }
 
 /// `text(inet)`: always with the mask.
-fn whole(value: &Datum) -> Datum {
+pub(super) fn whole(value: &Datum) -> Datum {
     Datum::from(address(value).show(true))
 }
 

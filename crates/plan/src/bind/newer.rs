@@ -5,6 +5,7 @@ use meridian_datum::xml::is_xml_function;
 use meridian_datum::{DataType, Datum, FunctionDef, Result, SqlError};
 use meridian_types::Gate;
 
+use super::extension::is_citext;
 use super::{At, Binder, Resolver};
 use crate::expr::Expr;
 
@@ -41,10 +42,10 @@ impl Binder<'_> {
         }
     }
 
-    /// The input of a cast. Nodes of version 5 cast an `inet` to `varchar` and `char` without a full mask.
+    /// The input of a cast. Nodes of version 5 cast an `inet` to `varchar`, `char` and `citext` without a full mask.
     pub(super) fn as_all_nodes_cast(&mut self, value: Expr, to: &DataType) -> Result<Expr> {
-        let is_earlier =
-            matches!(to, DataType::Varchar(_) | DataType::Char(_)) && !self.ctx.snapshot.has(Gate::Sql6);
+        let is_earlier = !self.ctx.snapshot.has(Gate::Sql6)
+            && (matches!(to, DataType::Varchar(_) | DataType::Char(_)) || is_citext(to));
         if is_earlier { self.shown_if_inet(value) } else { Ok(value) }
     }
 
