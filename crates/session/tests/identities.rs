@@ -105,7 +105,7 @@ async fn functions_keep_their_results_until_all_nodes_have_the_new_ones() {
 async fn further_types_keep_their_results_until_all_nodes_agree() {
     let world = World::at(Gate::Sql5).await;
     let mut root = world.session().await;
-    for extension in ["citext", "hstore", "ltree", "vector"] {
+    for extension in ["citext", "hstore", "intarray", "ltree", "vector"] {
         run(&mut root, &format!("create extension {extension}")).await;
     }
     let cases = [
@@ -125,6 +125,7 @@ async fn further_types_keep_their_results_until_all_nodes_agree() {
         ("cash_words(105::money) like '%hundred and%'", "false", "true"),
         ("l2_normalize('[1e-30]'::vector)", "[0]", "[1]"),
         ("split_part('a'::citext, '@', 2) is null", "false", "true"),
+        ("'[0:1]={2,1}'::int[] - 2", "{1}", "[0:0]={1}"),
         ("'1.2.3.4'::inet::citext", "1.2.3.4", "1.2.3.4/32"),
         ("translate('el'::citext, 'el', 'LX')", "LX", "XX"),
         ("replace('a'::citext, '', '-')", "a", "-a-"),

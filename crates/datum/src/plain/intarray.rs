@@ -8,7 +8,7 @@ use std::sync::Arc;
 use super::PlainType;
 use super::formula::Formula;
 use super::textual::{present, received, text_of, textual};
-use crate::array::ArrayValue;
+use crate::array::{ArrayValue, Dimension};
 use crate::datum::Datum;
 use crate::error::{Result, SqlError};
 use crate::func::Ty::{Bool, Int4, Int4Array as A, Text};
@@ -48,6 +48,27 @@ fn array(numbers: impl IntoIterator<Item = i64>) -> Result<Datum> {
     Ok(Datum::Array(Arc::new(ArrayValue::new(DataType::Int4, numbers.into_iter().map(Datum::Int).collect()))))
 }
 
+/// What is left of an array, with its lower bounds. If elements are gone, the first dimension has all others.
+fn shortened(value: &Datum, numbers: Vec<i64>) -> Result<Datum> {
+    let Some(whole) = value.as_array().filter(|_| !numbers.is_empty()) else { return array(numbers) };
+    if whole.len() == numbers.len() {
+        return Ok(value.clone());
+    }
+    let mut dimensions: Vec<Dimension> =
+        whole.dimensions().iter().map(|d| Dimension { len: 1, ..*d }).collect();
+    dimensions[0].len = numbers.len() as i32;
+    let elements = numbers.into_iter().map(Datum::Int).collect();
+    Ok(Datum::Array(Arc::new(ArrayValue::with_dimensions(DataType::Int4, dimensions, elements))))
+}
+
+fn without_repeats(a: &[Datum]) -> Result<Vec<i64>> {
+    Ok(list(&a[0])?.chunk_by(|x, y| x == y).map(|run| run[0]).collect())
+}
+
+fn without_element(a: &[Datum]) -> Result<Vec<i64>> {
+    Ok(list(&a[0])?.into_iter().filter(|n| Some(*n) != a[1].as_int()).collect())
+}
+
 /// The elements in order, in the array's own dimensions.
 fn sorted(value: &Datum, descending: bool) -> Result<Datum> {
     let mut numbers = list(value)?;
@@ -77,7 +98,7 @@ const COUNT: ScalarFn = |_, a| Ok(Datum::Int(a[0].as_array().map_or(0, ArrayValu
 const INDEX: ScalarFn =
     |_, a| Ok(Datum::Int(present(&a[0])?.iter().position(|n| *n == a[1]).map_or(0, |at| at as i64 + 1)));
 const PUSH: ScalarFn = |_, a| array([list(&a[0])?, list(&a[1])?].concat());
-const DELETE: ScalarFn = |_, a| array(list(&a[0])?.into_iter().filter(|n| Some(*n) != a[1].as_int()));
+const DELETE: ScalarFn = |_, a| shortened(&a[0], without_element(a)?);
 const UNION: ScalarFn = |_, a| array(&set(&a[0])? | &set(&a[1])?);
 const INTERSECTION: ScalarFn = |_, a| array(&set(&a[0])? & &set(&a[1])?);
 const DIFFERENCE: ScalarFn = |_, a| array(&set(&a[0])? - &set(&a[1])?);
@@ -96,7 +117,7 @@ pub(super) const FUNCTIONS: &[FunctionDef] = &[
     }),
     own("sort_asc", &[A], A, |_, a| sorted(&a[0], false)),
     own("sort_desc", &[A], A, |_, a| sorted(&a[0], true)),
-    own("uniq", &[A], A, |_, a| array(list(&a[0])?.chunk_by(|x, y| x == y).map(|run| run[0]))),
+    own("uniq", &[A], A, |_, a| shortened(&a[0], without_repeats(a)?)),
     own("idx", &[A, Int4], Int4, INDEX),
     own("subarray", &[A, Int4], A, SUBARRAY),
     own("subarray", &[A, Int4, Int4], A, SUBARRAY),
@@ -115,6 +136,13 @@ pub(super) const FUNCTIONS: &[FunctionDef] = &[
     own("_int_different", &[A, A], Bool, |_, a| Ok(Datum::Bool(!same(a)?))),
     own("boolop", &[A, Q], Bool, |_, a| satisfies(&a[0], &a[1])),
     own("rboolop", &[Q, A], Bool, |_, a| satisfies(&a[1], &a[0])),
+];
+
+/// Before cluster version 6, what was left of an array began at 1, and had one dimension.
+pub(super) const EARLIER: &[FunctionDef] = &[
+    own("uniq", &[A], A, |_, a| array(without_repeats(a)?)),
+    own("intarray_del_elem", &[A, Int4], A, |_, a| array(without_element(a)?)),
+    own("-", &[A, Int4], A, |_, a| array(without_element(a)?)),
 ];
 
 pub(super) const OPERATORS: &[FunctionDef] = &[

@@ -269,6 +269,7 @@ pub(crate) const OPERATORS: &[&[FunctionDef]] = &[
 pub(crate) static EARLIER: &[&[FunctionDef]] = &[
     citext::EARLIER,
     hstore::EARLIER,
+    intarray::EARLIER,
     ltree::EARLIER,
     money::EARLIER,
     search::words::EARLIER[0],
