@@ -115,6 +115,9 @@ pub struct Plain {
     modifier: i32,
 }
 
+/// The greatest length that a type of bit strings can name.
+const BITS_MAX: i64 = 83_886_080;
+
 /// All of them.
 const ALL: &[&[&PlainType]] = &[
     &[
@@ -365,6 +368,11 @@ impl Plain {
                 crate::SqlState::SYNTAX_ERROR,
                 format!("type modifier is not allowed for type \"{name}\""),
             ));
+        }
+        if name != "timetz" && number > BITS_MAX {
+            return Err(SqlError::invalid_parameter(format!(
+                "length for type {name} cannot exceed {BITS_MAX}"
+            )));
         }
         let modifier = i32::try_from(number).ok().filter(|n| *n >= i32::from(name != "timetz"));
         let modifier = modifier.ok_or_else(|| {
