@@ -125,15 +125,21 @@ pub(super) const CASTS: &[Cast] = &[
     Cast { from: Ty::Int4, to: DICTIONARY, context: Implicit, eval: |_, v, _| Ok(named(&REGDICTIONARY, v)) },
     Cast { from: DICTIONARY, to: Ty::Int4, context: Assignment, eval: |_, v, _| Ok(number(v)) },
     Cast { from: Ty::Int2, to: CONFIG, context: Implicit, eval: |_, v, _| Ok(named(&REGCONFIG, v)) },
-    Cast { from: Ty::Int8, to: CONFIG, context: Implicit, eval: |_, v, _| Ok(named(&REGCONFIG, v)) },
+    Cast { from: Ty::Int8, to: CONFIG, context: Implicit, eval: |_, v, _| checked(&REGCONFIG, v) },
     Cast { from: CONFIG, to: Ty::Int8, context: Assignment, eval: |_, v, _| Ok(number(v)) },
     Cast { from: Ty::Int2, to: DICTIONARY, context: Implicit, eval: |_, v, _| Ok(named(&REGDICTIONARY, v)) },
-    Cast { from: Ty::Int8, to: DICTIONARY, context: Implicit, eval: |_, v, _| Ok(named(&REGDICTIONARY, v)) },
+    Cast { from: Ty::Int8, to: DICTIONARY, context: Implicit, eval: |_, v, _| checked(&REGDICTIONARY, v) },
     Cast { from: DICTIONARY, to: Ty::Int8, context: Assignment, eval: |_, v, _| Ok(number(v)) },
 ];
 
 fn named(ty: &'static PlainType, oid: &Datum) -> Datum {
     ty.value((oid.as_int().unwrap_or(0) as u32).to_be_bytes())
+}
+
+/// The same of a `bigint`, which does not wrap around.
+fn checked(ty: &'static PlainType, oid: &Datum) -> Result<Datum> {
+    let fits = oid.as_int().is_some_and(|n| u32::try_from(n).is_ok());
+    if fits { Ok(named(ty, oid)) } else { Err(SqlError::out_of_range("OID")) }
 }
 
 fn number(name: &Datum) -> Datum {
