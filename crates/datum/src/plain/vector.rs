@@ -261,7 +261,8 @@ fn pairs(a: &[Datum]) -> Result<impl Iterator<Item = (f32, f32)> + '_> {
 }
 
 fn sum(a: &[Datum], of: fn(f32, f32) -> f32) -> Result<f64> {
-    Ok(f64::from(pairs(a)?.map(|(x, y)| of(x, y)).sum::<f32>()))
+    // `Iterator::sum` begins at -0, which a sum of negative zeros would keep.
+    Ok(f64::from(pairs(a)?.fold(0.0_f32, |total, (x, y)| total + of(x, y))))
 }
 
 fn squares(vector: &Datum) -> f64 {
