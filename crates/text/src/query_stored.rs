@@ -1,4 +1,4 @@
-//! How queries are stored: so that their bytes have PostgreSQL's order.
+//! How queries are stored: so that their bytes have PostgreSQL's order, except that left operands are compared first.
 //!
 //! The number of parts, their size, then the parts with each operator before its operands. Greater codes come first, and words are
 //! ordered by a checksum before their bytes. Weights and prefixes take no part in comparisons, and are kept apart.
