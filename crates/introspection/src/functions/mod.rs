@@ -319,7 +319,8 @@ fn evaluate_in(function: CatalogFunction, args: &[Datum], scope: Scope<'_>, pret
         | F::SchemaPrivilege
         | F::DatabasePrivilege
         | F::FunctionPrivilege
-        | F::UsagePrivilege
+        | F::TypePrivilege
+        | F::LanguagePrivilege
         | F::TablespacePrivilege
         | F::HasRole => privileges::evaluate(function, args, scope),
         F::RelationSize

@@ -209,13 +209,35 @@ fn named_object(
     let id = ObjectId(snapshot.user_type(oid).and_then(|ty| Some(ty.user_type()?.oid)).unwrap_or(oid));
     let exists = || match reg {
         DataType::RegProcedure => procs::by_oid(oid, session.postgres_version()).is_some(),
-        // Languages are asked about by the same function.
-        _ => super::reg::type_text_in(oid, scope).is_some() || LANGUAGES.line(oid).is_some(),
+        _ => super::reg::type_text_in(oid, scope).is_some(),
     };
     Ok(match snapshot.object(id) {
         Some(Object::Routine(_) | Object::Type(_)) => may(scope, who, id, Part::Whole, wanted),
         _ if !who.is_superuser() && !exists() => Datum::Null,
         _ => Datum::Bool(wanted.iter().any(|(_, grant)| !grant || who.is_superuser())),
+    })
+}
+
+/// Checks that a language or a tablespace exists, if it is given by its name.
+fn check_built_in(kind: &str, of: &Datum) -> Result<()> {
+    match of {
+        Datum::Text(name) if !crate::is_built_in_object(kind, name) => {
+            let message = format!("{} \"{name}\" does not exist", kind.to_ascii_lowercase());
+            Err(SqlError::new(SqlState::UNDEFINED_OBJECT, message))
+        }
+        _ => Ok(()),
+    }
+}
+
+/// Every role may use the languages, which are all built in.
+fn language(role: Option<&Datum>, of: &Datum, text: &str, scope: Scope<'_>) -> Result<Datum> {
+    let who = authority(role, scope)?;
+    check_built_in("LANGUAGE", of)?;
+    let wanted = wanted(text, Securable::Language)?;
+    Ok(match of {
+        _ if who.is_superuser() => Datum::Bool(true),
+        Datum::Int(oid) if LANGUAGES.line(*oid as u32).is_none() => Datum::Null,
+        _ => Datum::Bool(wanted.iter().any(|(_, grant)| !grant)),
     })
 }
 
@@ -344,18 +366,14 @@ pub(super) fn evaluate(function: CatalogFunction, args: &[Datum], scope: Scope<'
             let (who, wanted) = (authority(role, scope)?, wanted(text, Securable::Function)?);
             named_object(&who, &object[0], &DataType::RegProcedure, &wanted, scope)
         }
-        F::UsagePrivilege => {
+        F::TypePrivilege => {
             let (who, wanted) = (authority(role, scope)?, wanted(text, Securable::Type)?);
-            match &object[0] {
-                // Languages are asked about by the same function.
-                Datum::Text(name) if matches!(&**name, "sql" | "plpgsql" | "c" | "internal") => {
-                    Ok(Datum::Bool(true))
-                }
-                of => named_object(&who, of, &DataType::RegType, &wanted, scope),
-            }
+            named_object(&who, &object[0], &DataType::RegType, &wanted, scope)
         }
+        F::LanguagePrivilege => language(role, &object[0], text, scope),
         F::TablespacePrivilege => {
             let who = authority(role, scope)?;
+            check_built_in("TABLESPACE", &object[0])?;
             wanted(text, Securable::Tablespace)?;
             Ok(Datum::Bool(who.is_superuser()))
         }

@@ -388,9 +388,11 @@ catalog_functions! {
     /// The same of a function.
     FunctionPrivilege -> Bool: "has_function_privilege"(Object, Text),
         "has_function_privilege"(Object, Object, Text);
-    /// The same of a type or a language.
-    UsagePrivilege -> Bool: "has_type_privilege"(Object, Text), "has_type_privilege"(Object, Object, Text),
-        "has_language_privilege"(Object, Text), "has_language_privilege"(Object, Object, Text);
+    /// The same of a type.
+    TypePrivilege -> Bool: "has_type_privilege"(Object, Text), "has_type_privilege"(Object, Object, Text);
+    /// The same of a language.
+    LanguagePrivilege -> Bool: "has_language_privilege"(Object, Text),
+        "has_language_privilege"(Object, Object, Text);
     /// The same of a tablespace.
     TablespacePrivilege -> Bool: "has_tablespace_privilege"(Object, Text),
         "has_tablespace_privilege"(Object, Object, Text);
