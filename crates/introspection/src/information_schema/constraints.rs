@@ -265,7 +265,7 @@ pub(super) fn referential_constraints(ctx: Context<'_>, table: &VirtualTable) ->
                 catalog(ctx),
                 text(&*schema.name),
                 text(&*c.name),
-                catalog(ctx),
+                unique.map_or(Datum::Null, |_| catalog(ctx)),
                 unique.map_or(Datum::Null, |_| text(ctx.scope.snapshot.schema_name(parent))),
                 unique.map_or(Datum::Null, |i| text(&*i.name)),
                 text(if key.matching == Matching::Full { "FULL" } else { "NONE" }),

@@ -6,8 +6,8 @@ use std::sync::Arc;
 
 use meridian_catalog::objects::RelationRef;
 use meridian_catalog::{
-    CatalogSnapshot, CheckOption, Part, SchemaDesc, TableId, TriggerEvent, TriggerTime, ViewDesc,
-    VirtualTable, objects,
+    CatalogSnapshot, CheckOption, Part, SchemaDesc, TriggerEvent, TriggerTime, ViewDesc, VirtualTable,
+    objects,
 };
 use meridian_datum::Datum;
 
@@ -210,7 +210,12 @@ fn used<'a>(ctx: Context<'a>, view: &'a ViewDesc) -> BTreeSet<(&'a str, &'a str,
     let snapshot = ctx.scope.snapshot;
     let named = view.query.refs.iter().filter_map(|(id, part)| {
         let relation = objects::relation(snapshot, id.0)?;
-        let is_listed = snapshot.table(TableId(id.0)).is_some() || matches!(relation, RelationRef::Object(_));
+        // The standard knows no materialized views, and its sequences are no tables.
+        let is_listed = match &relation {
+            RelationRef::Table(table) => table.materialized.is_none(),
+            RelationRef::Object(object) => as_view(object).is_some(),
+            RelationRef::Index(..) | RelationRef::Virtual(_) => false,
+        };
         let column = match part {
             Part::Column(column) => Some(snapshot.column_name(*id, *column)?),
             _ => None,
