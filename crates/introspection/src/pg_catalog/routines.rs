@@ -63,7 +63,12 @@ pub(super) fn of_users(ctx: Context<'_>, table: &VirtualTable) -> Rows {
     for object in ctx.objects() {
         let Object::Routine(r) = object else { continue };
         let variadic = r.parameters.iter().find(|p| p.mode == Mode::Variadic);
-        let variadic = variadic.and_then(|p| p.ty.element()).map_or(0, |element| element.oid());
+        let variadic = variadic.map_or(0, |p| match p.ty.oid() {
+            // `anyarray` and `anycompatiblearray`
+            2277 => 2283,
+            5078 => 5077,
+            _ => p.ty.element().map_or(0, |element| element.oid()),
+        });
         let only_in = r.parameters.iter().all(|p| p.mode == Mode::In);
         let defaults: Vec<&str> = r.parameters.iter().filter_map(|p| p.default.as_deref()).collect();
         let result = match &r.returns {

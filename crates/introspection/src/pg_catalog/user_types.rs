@@ -4,9 +4,9 @@ use meridian_catalog::objects::derived_oid;
 use meridian_catalog::{
     CatalogSnapshot, CompositeDesc, DomainCheck, DomainDesc, Head, Object, TypeDesc, TypeKind, VirtualTable,
 };
-use meridian_datum::{DataType, Datum, EnumLabel};
+use meridian_datum::{DataType, Datum, EnumLabel, TypeCategory};
 
-use super::maker::{Maker, flag, int, oid, text};
+use super::maker::{Maker, flag, int, letter, oid, text};
 use super::{Context, Rows, databases, types};
 use crate::functions::shown_text;
 
@@ -49,7 +49,7 @@ struct Row<'a> {
 pub(super) fn pg_type(ctx: Context<'_>, table: &VirtualTable) -> Rows {
     let mut rows = Maker::new(
         table,
-        "oid typname typnamespace typowner typlen typbyval typtype typcategory typispreferred typisdefined typdelim \
+        "oid typname typnamespace typowner typlen typbyval typtype typcategory typispreferred typisdefined \
          typelem typarray typinput typoutput typreceive typsend typanalyze typsubscript typalign typstorage typtypmod \
          typnotnull typbasetype typdefault typdefaultbin typcollation typrelid",
     );
@@ -112,12 +112,14 @@ pub(super) fn pg_type(ctx: Context<'_>, table: &VirtualTable) -> Rows {
         };
         let relation = desc.relation().unwrap_or(0);
         let base = desc.domain().map(|domain| &domain.base);
+        let delimiter = letter(base.map_or(',', DataType::delimiter));
         push(ctx, &mut rows, own, relation);
+        rows.fill(table, "typdelim", [delimiter.clone()]);
         if base.is_some_and(DataType::is_array) {
             rows.fill(table, "typndims typanalyze", [int(1), oid(OF_ARRAYS[4])]);
         }
         push(ctx, &mut rows, array, 0);
-        rows.fill(table, "typcollation", [oid(base.map_or(0, types::collation_of))]);
+        rows.fill(table, "typdelim typcollation", [delimiter, oid(base.map_or(0, types::collation_of))]);
     }
     let mut all = super::listed::rows(ctx, table);
     for (extension, _, schema) in databases::extensions(ctx) {
@@ -141,7 +143,6 @@ fn push(ctx: Context<'_>, rows: &mut Maker, r: Row<'_>, relation: u32) {
         text(r.category.to_string()),
         flag(false),
         flag(true),
-        text(","),
         oid(r.element),
         oid(r.array),
         input,
@@ -209,6 +210,8 @@ fn domain_row<'a>(desc: &'a TypeDesc, domain: &'a DomainDesc) -> Row<'a> {
         DataType::Array(_) => [OF_ARRAYS[1], OF_ARRAYS[3]],
         ty if ty.is_composite() => [OF_ROWS[1], OF_ROWS[3]],
         DataType::User(_) => [OF_ENUMS[1], OF_ENUMS[3]],
+        ty if meridian_datum::plain::range_in(ty).is_some() => [OF_MULTIRANGES[1], OF_MULTIRANGES[3]],
+        ty if ty.category() == TypeCategory::Range => [OF_RANGES[1], OF_RANGES[3]],
         built_in => types::output_functions(built_in),
     };
     Row {
