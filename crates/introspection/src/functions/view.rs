@@ -19,9 +19,7 @@ pub(super) fn evaluate(function: CatalogFunction, args: &[Datum], scope: Scope<'
     let is_pretty = args.get(1).is_some_and(|a| !matches!(a, Datum::Bool(false)));
     if function == CatalogFunction::GetRuledef {
         let oid = args[0].as_int().unwrap_or_default() as u32;
-        let mut objects = scope.snapshot.objects_with(oid);
-        let view = objects.find_map(|o| as_view(o).filter(|v| rule_oid(v.head.id) == oid));
-        return Ok(view.map(|v| rule_def(v, scope, is_pretty)).into());
+        return Ok(rule_def(oid, scope, is_pretty).into());
     }
     let Some(oid) = class(&args[0], scope)? else { return Ok(Datum::Null) };
     if let Some(table) = scope.snapshot.table(TableId(oid)) {
@@ -36,10 +34,20 @@ pub(crate) fn as_view(object: &Object) -> Option<&ViewDesc> {
 }
 
 /// `CREATE RULE`, as if it had made the view.
-fn rule_def(view: &ViewDesc, scope: Scope<'_>, is_pretty: bool) -> String {
-    let name = relation_name(view.head.id, scope, !is_pretty);
-    let query = view_def(view, scope, is_pretty);
-    format!("CREATE RULE \"_RETURN\" AS\n    ON SELECT TO {name} DO INSTEAD {query}")
+fn rule_def(oid: u32, scope: Scope<'_>, is_pretty: bool) -> Option<String> {
+    let view = scope.snapshot.objects_with(oid).filter_map(as_view).find(|v| rule_oid(v.head.id) == oid);
+    let (id, query) = match view {
+        Some(view) => (view.head.id, view_def(view, scope, is_pretty)),
+        None => {
+            let table = scope.snapshot.tables_with(oid).find(|t| rule_oid(t.id.into()) == oid)?;
+            (
+                ObjectId::from(table.id),
+                materialized_def(table, table.materialized.as_ref()?, scope, is_pretty),
+            )
+        }
+    };
+    let name = relation_name(id, scope, !is_pretty);
+    Some(format!("CREATE RULE \"_RETURN\" AS\n    ON SELECT TO {name} DO INSTEAD {query}"))
 }
 
 /// The query of a view.
