@@ -294,7 +294,11 @@ impl DdlServices {
         if let Some(Chosen { table, alteration, .. }) = self.reuse(ddl, table, statement, committed).await? {
             self.apply(statement, committed, alteration.changes(self, &table).await?, &mut outcome).await?;
             draft.lock().table_changes += 1;
-            catch_up(statement, &alteration).await?;
+            if table.partitioning.is_some() && !alteration.is_metadata_only() {
+                alter::rows_in_transaction(statement, outcome.catalog(), &table, &alteration).await?;
+            } else {
+                catch_up(statement, &alteration).await?;
+            }
             return Ok(outcome);
         }
         scaffolds.undo_from(position).await?;
@@ -356,7 +360,7 @@ impl DdlServices {
         Ok(outcome)
     }
 
-    /// The statement as the attempt before has run it, if it has the same effect now and its rows need no more work.
+    /// The statement as the attempt before has run it, if it has the same effect now and no job needs to run again.
     async fn reuse(
         &self,
         ddl: &Ddl,
@@ -383,8 +387,11 @@ impl DdlServices {
         }
         let site = Site { host: earlier.host.clone(), ..stored };
         let mut chosen = site.choose(ddl, numbered(table, earlier.numbers)).await?;
+        // A partitioned table has no rows to work on, and its step may precede the scaffolds of its partitions.
+        let is_light = chosen.alteration.is_metadata_only()
+            || table.partitioning.is_some() && !chosen.alteration.rewrites;
         let is_alike = match chosen.method {
-            Method::Direct => earlier.progress == Progress::Direct && chosen.alteration.is_metadata_only(),
+            Method::Direct => earlier.progress == Progress::Direct && is_light,
             Method::Scaffold(_) => earlier.progress == Progress::Ready,
             Method::Locking(_) => false,
         };
