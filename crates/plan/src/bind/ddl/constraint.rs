@@ -201,7 +201,9 @@ impl DdlBinder<'_> {
                 }
                 n
             }
-            None => choose_name(&d.table, columns, label, &|n| d.taken.contains(n)),
+            None => choose_name(&d.table, columns, label, &|n| {
+                d.taken.contains(n) || d.constraints.iter().any(|own| own == n)
+            }),
         };
         d.taken.push(name.clone());
         d.constraints.push(name.clone());
