@@ -201,13 +201,15 @@ impl DdlBinder<'_> {
         let storing = index.storing.iter().map(|id| place(*id)).collect::<Result<Vec<_>>>()?;
         if table.is_key(index) {
             self.primary_key(None, &columns, &storing, d)?;
-            d.primary.as_mut().expect("it was just defined").buckets = index.buckets;
+            let new = d.primary.as_mut().expect("it was just defined");
+            (new.buckets, new.parameters) = (index.buckets, table.index_parameters(index.id));
             return Ok(());
         }
         if index.constraint_oid.is_some() && index.excluded.is_none() {
             self.unique(None, &columns, &storing, d)?;
             let new = d.indexes.last_mut().expect("it was just defined");
             (new.buckets, new.nulls_equal) = (index.buckets, index.nulls_equal);
+            new.parameters = table.index_parameters(index.id);
             return Ok(());
         }
         let names: Vec<String> = columns

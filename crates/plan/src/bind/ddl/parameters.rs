@@ -187,8 +187,8 @@ impl DdlBinder<'_> {
         if !self.resolver.authority().is(&table.owner) {
             return Err(must_be_owner("index", &index.name));
         }
-        if index.near.is_some() || index.constraint_oid.is_some() {
-            return Err(SqlError::unsupported("a new parameter for an index of vectors or of a constraint"));
+        if index.near.is_some() {
+            return Err(SqlError::unsupported("a new parameter for an index of vectors"));
         }
         let mut parameters = table.index_parameters(id);
         for (name, value) in changes {
