@@ -232,10 +232,24 @@ impl DdlBinder<'_> {
         who: &Authority,
     ) -> Result<Vec<Granted>> {
         let mut granted = Vec::new();
+        let is_on_tables = matches!(g.on, GrantTarget::Objects("TABLE", _));
         for object in objects {
             let mut whole = Privileges::NONE;
             for p in &g.privileges {
                 if p.columns.is_empty() {
+                    // One list of privileges may serve tables and their sequences.
+                    let is_only_of_tables =
+                        p.name.as_deref().and_then(Privileges::named).is_some_and(|named| {
+                            Securable::Table.all().has(named) && !object.kind.all().has(named)
+                        });
+                    if is_on_tables && object.kind == Securable::Sequence && is_only_of_tables {
+                        let message = format!(
+                            "sequence \"{}\" only supports USAGE, SELECT, and UPDATE privileges",
+                            object.name
+                        );
+                        self.effects.tell(SqlState::INVALID_GRANT_OPERATION, message);
+                        continue;
+                    }
                     whole = whole.and(self.privileges(g, p, object.kind, object.kind.word())?);
                     continue;
                 }
