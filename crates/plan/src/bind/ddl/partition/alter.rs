@@ -653,7 +653,7 @@ fn refuse_only(
         TableAction::AlterColumn { change: ColumnChange::SetType { .. }, .. } => {
             "type of inherited column must be changed in child tables too"
         }
-        TableAction::AlterColumn { change: ColumnChange::SetNotNull, .. } => {
+        TableAction::AlterColumn { column, change: ColumnChange::SetNotNull } if has_nulls(column) => {
             "constraint must be added to child tables too"
         }
         TableAction::AddConstraint {
