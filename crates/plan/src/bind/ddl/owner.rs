@@ -69,12 +69,13 @@ impl DdlBinder<'_> {
         }
         let to = self.role(to)?;
         self.check_event_trigger_owner(id, &to)?;
-        self.check_new_owner(id, &to)?;
         let snapshot = self.ctx.snapshot;
         if snapshot.owned(id).is_some_and(|(.., owner)| owner == to.name) {
+            self.owner_of(id)?;
             self.effects.guarded.push(id);
             return Ok(Ddl::Nothing);
         }
+        self.check_new_owner(id, &to)?;
         // A column's sequence belongs to the table's owner.
         let parts = snapshot.users(id).iter().filter(|user| user.bond != Bond::Normal);
         let parts = parts.filter(|user| user.from.1 == Part::Whole).map(|user| user.from.0);
