@@ -61,7 +61,8 @@ impl TimeZone {
             return Self::fixed(hours * 3600.0)
                 .ok_or_else(|| invalid().with_detail("UTC timezone offset is out of range."));
         }
-        Self::named(text).ok_or_else(invalid)
+        // In the setting, PostgreSQL takes an offset with seconds for a zone that counts leap seconds, and refuses it.
+        Self::named(text).filter(|zone| zone.offset_at(0) % 60 == 0).ok_or_else(invalid)
     }
 
     fn fixed(seconds: f64) -> Option<TimeZone> {
@@ -78,7 +79,7 @@ impl TimeZone {
         if let Some(zone) = database::load(name) {
             return Some(TimeZone::Named(zone));
         }
-        let rule = rule::Rule::parse(name).filter(|r| r.has_whole_minutes())?;
+        let rule = rule::Rule::parse(name)?;
         if let Some(offset) = rule.fixed_by_name() {
             return Some(TimeZone::Fixed(offset));
         }

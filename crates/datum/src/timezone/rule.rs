@@ -70,11 +70,6 @@ impl Rule {
         changes.is_empty().then(|| Rule { standard, summer: Some((Kind::new(offset, name), begin, end)) })
     }
 
-    /// PostgreSQL takes offsets with seconds for zones that count leap seconds, and refuses them.
-    pub(super) fn has_whole_minutes(&self) -> bool {
-        self.standard.offset % 60 == 0
-    }
-
     /// The offset where the name says nothing else, as in `<+03>-03`.
     pub(super) fn fixed_by_name(&self) -> Option<i32> {
         let offset = self.standard.offset;
