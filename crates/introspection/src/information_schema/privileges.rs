@@ -51,16 +51,21 @@ impl<'a> Viewer<'a> {
             let is_public = e.to == RoleId::PUBLIC;
             self.who.is_member(e.by) || if is_public { !self.own } else { self.who.is_member(e.to) }
         };
+        let scope = self.ctx.scope;
+        let authority = |name: &str| Authority::of(scope.snapshot, name, scope.session.database(), false);
         let each = |e: &Grant| {
             let e = *e;
-            e.privileges.without(Privileges::MAINTAIN).each().map(move |one| (e, one)).collect::<Vec<_>>()
+            let is_owner =
+                e.to == owner || roles.get(e.to).is_some_and(|role| authority(&role.name).is_member(owner));
+            let held = e.privileges.without(Privileges::MAINTAIN);
+            held.each().map(move |one| (e, one, is_owner)).collect::<Vec<_>>()
         };
         let entries = entries.iter().filter(concerns).flat_map(each);
-        let show = |(e, privilege): (Grant, Privileges)| Shown {
+        let show = |(e, privilege, is_owner): (Grant, Privileges, bool)| Shown {
             grantor: role_text(roles, e.by, &self.names),
             grantee: role_text(roles, e.to, &self.names),
             privilege,
-            is_grantable: yes_no(e.options.has(privilege) || e.to == owner),
+            is_grantable: yes_no(e.options.has(privilege) || is_owner),
         };
         entries.map(show).collect()
     }
