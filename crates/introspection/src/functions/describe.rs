@@ -43,6 +43,8 @@ pub(super) fn evaluate(function: CatalogFunction, args: &[Datum], scope: Scope<'
         }
         F::FormatType => format_type(args, scope),
         F::RelationFilenode => match resolve_class(&args[0], scope)? {
+            Some(RelationRef::Table(t) | RelationRef::Index(t, _)) if t.partitioning.is_some() => Datum::Null,
+            Some(RelationRef::Object(Object::Sequence(s))) => Datum::Int(i64::from(s.counter_id().oid())),
             Some(RelationRef::Table(t)) => Datum::Int(i64::from(t.storage.0)),
             Some(RelationRef::Index(_, i)) => Datum::Int(i64::from(i.oid)),
             Some(RelationRef::Virtual(_) | RelationRef::Object(_)) | None => Datum::Null,
