@@ -318,7 +318,7 @@ impl Names<'_> {
             DataType::RegClass => self.class(text),
             DataType::RegType => match parse_type(text)? {
                 Some(ty) if self.has_type(&ty, None) => Ok(Some(ty.oid())),
-                _ => match self.user_type(text)?.or_else(|| listed_type(text)) {
+                _ => match listed_type(text).or(self.user_type(text)?) {
                     Some(oid) => Ok(Some(oid)),
                     None => self.type_in_schema(text),
                 },

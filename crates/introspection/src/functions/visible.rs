@@ -38,7 +38,10 @@ pub(super) fn is_visible(object: &RelationRef<'_>, scope: Scope<'_>) -> bool {
 fn has_type(schema: &str, name: &str, scope: Scope<'_>) -> bool {
     if schema == "pg_catalog" {
         let is_it = |ty: DataType| ty.extension().is_none() && ty.pg_name() == name;
-        return DataType::from_name(name).is_some_and(is_it);
+        let version = scope.session.postgres_version();
+        return DataType::from_name(name).is_some_and(is_it)
+            || crate::built_in::types::oid_named(schema, name).is_some()
+            || meridian_catalog::virtual_table(schema, name).is_some_and(|table| table.exists_in(version));
     }
     let snapshot = scope.snapshot;
     let found = snapshot.database(scope.session.database()).and_then(|d| snapshot.schema(d.id, schema));
