@@ -55,7 +55,8 @@ pub(super) fn pg_policies(ctx: Context<'_>, table: &VirtualTable) -> Rows {
                 PolicyCommand::Update => "UPDATE",
                 PolicyCommand::Delete => "DELETE",
             };
-            let roles = p.roles.iter().map(|role| name(*role)).collect();
+            let mut roles: Vec<Datum> = p.roles.iter().map(|role| name(*role)).collect();
+            roles.sort_by(|a, b| a.as_str().cmp(&b.as_str()));
             rows.push([
                 text(&*schema.name),
                 text(&*t.name),
