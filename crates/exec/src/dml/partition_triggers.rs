@@ -4,7 +4,8 @@
 //! moves a row is a DELETE at one partition and an INSERT at another:
 //!
 //! ```text
-//!   BEFORE UPDATE (old) ── BEFORE DELETE (old) ── BEFORE INSERT (new) ── write ── AFTER DELETE (old) ── AFTER INSERT (new)
+//!   BEFORE UPDATE (old) ── BEFORE DELETE (old) ── removal ── BEFORE INSERT (new) ── write
+//!     ── AFTER DELETE (old) ── AFTER INSERT (new)
 //! ```
 
 use std::slice::from_ref;
@@ -15,6 +16,7 @@ use meridian_plan::partition::PARTITION_CHECK;
 
 use super::TableRow;
 use super::constraints::check_violation;
+use super::delete::remove_quietly;
 use super::partitioned::{Parts, conflict_of};
 
 impl Parts<'_> {
@@ -32,7 +34,8 @@ impl Parts<'_> {
         self.triggers.iter().flatten().any(|triggers| events.iter().any(|event| triggers.come_before(*event)))
     }
 
-    /// Calls what comes before a row of the table is written: the row to write, or `None` for none.
+    /// Calls what comes before a row of the table is written: the row to write, or `None` for none. A row that moves
+    /// has left its partition afterwards.
     pub(super) async fn before(
         &self,
         event: TriggerEvent,
@@ -51,6 +54,9 @@ impl Parts<'_> {
         if self.before_at(home, TriggerEvent::Delete, Some(old), None, &[]).await?.is_none() {
             return Ok(None);
         }
+        // A trigger that keeps values unique across partitions must not find the row in its own way.
+        let leaving = [self.lower_old(home, old)?];
+        remove_quietly(self.target(home)?, &leaving).await?;
         // Its row id is the other partition's to give.
         *new.last_mut().expect("a row has its row id behind its columns") = Datum::Null;
         let Some(moved) = self.before_insert(new).await? else {

@@ -9,7 +9,7 @@
 use std::collections::BTreeMap;
 use std::sync::OnceLock;
 
-use meridian_catalog::TableId;
+use meridian_catalog::{TableId, TriggerEvent};
 use meridian_datum::{Datum, Result, SqlError, SqlState, to_text};
 use meridian_plan::Expr;
 use meridian_plan::modify::{ModifyAction, OnConflict};
@@ -365,7 +365,10 @@ pub(super) async fn change(
     let mut moves = Vec::with_capacity(moving.len());
     for (&(from, _), (old, ..)) in &moving {
         let target = parts.target(from)?;
-        super::delete::remove_quietly(target, old).await?;
+        // Otherwise `Parts::before` has removed the rows, between their triggers.
+        if !parts.have_before_triggers(TriggerEvent::Update) {
+            super::delete::remove_quietly(target, old).await?;
+        }
         moves.push(Moves::leave(target.ctx.stmt, target.plan.table.id, &target.writer.primary, old).await?);
     }
     for (leaf, (old, new)) in &stay {
