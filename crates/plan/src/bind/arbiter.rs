@@ -22,8 +22,8 @@ struct Wanted {
     expressions: Vec<Expr>,
     /// The conjuncts of its condition.
     conds: Conjuncts,
-    /// The collations that its elements name.
-    collations: Vec<u32>,
+    /// The elements that name a collation, each with that collation.
+    collations: Vec<(Expr, u32)>,
 }
 
 impl Binder<'_> {
@@ -77,8 +77,9 @@ impl Binder<'_> {
         match self.clauses.conflict_target(names) {
             Some(target) => {
                 for mut e in &target.elements {
+                    let (mut named, columns) = (None, wanted.columns.len());
                     if let ast::Expr::Collate { expr, collation } = super::expr::strip_nested(e) {
-                        wanted.collations.push(self.resolver.collation(&super::names_of(collation)?)?);
+                        named = Some(self.resolver.collation(&super::names_of(collation)?)?);
                         e = expr;
                     }
                     match super::expr::strip_nested(e) {
@@ -91,6 +92,11 @@ impl Binder<'_> {
                             wanted.expressions.push(bound);
                         }
                     }
+                    let element = match wanted.columns.get(columns) {
+                        Some(o) => Some(Expr::column(row.cols[*o], row.table.columns[*o].ty.of_values())),
+                        None => wanted.expressions.last().cloned(),
+                    };
+                    wanted.collations.extend(element.zip(named));
                 }
                 if let Some(e) = &target.predicate {
                     // PostgreSQL asks no boolean of it.
@@ -155,11 +161,27 @@ impl Binder<'_> {
                 |own| own.oid,
             )
         };
-        let has_collation = |oid: &u32| index.columns.iter().any(|c| collation(c) == *oid);
-        if columns != wanted.columns || !wanted.collations.iter().all(has_collation) {
+        if columns != wanted.columns {
             return Ok(false);
         }
         let mut expressions = partial::expressions(self.ctx.snapshot, row, index)?;
+        let is_part = |element: &Expr, c: &meridian_catalog::IndexColumn| {
+            let is_column = |o: usize| element.as_column().is_some_and(|col| row.cols.get(o) == Some(&col));
+            match index.expressions.iter().zip(&expressions).find(|(own, _)| own.id == c.column) {
+                Some((_, e)) => {
+                    same_expr(element, e)
+                        || cast_of(e).is_some_and(is_column)
+                        || e.as_column().is_some_and(|col| element.as_column() == Some(col))
+                }
+                None => is_column(row.table.ordinal(c.column)),
+            }
+        };
+        let has_collation = |(element, oid): &(Expr, u32)| {
+            index.columns.iter().any(|c| is_part(element, c) && collation(c) == *oid)
+        };
+        if !wanted.collations.iter().all(has_collation) {
+            return Ok(false);
+        }
         // A column that the key repeats is named once.
         expressions
             .retain(|e| cast_of(e).is_none() && !columns.iter().any(|o| e.as_column() == Some(row.cols[*o])));
