@@ -6,7 +6,7 @@ use meridian_catalog::{Identity, IndexId, Mark, Part, PolicyCommand, Sql, TableR
 use meridian_datum::{Result, SqlError, SqlState};
 use sqlparser::ast::{self, ConflictTarget, OnConflictAction, OnInsert, SetExpr, TableObject};
 
-use super::expr::{Clause, Cx, position};
+use super::expr::{Clause, Cx, position, strip_nested};
 use super::from::{table_columns, target_alias};
 use super::part::{Assigned, Place};
 use super::query::Consumer;
@@ -249,7 +249,7 @@ impl Binder<'_> {
             let mut row = Vec::with_capacity(width);
             for (place, e) in columns.iter().zip(&r.content) {
                 let desc = &table.columns[place.ordinal];
-                if is_default(e) {
+                if self.takes_default(e)? {
                     place.refuse_default()?;
                     let default = match defaults.get(&place.ordinal) {
                         Some(d) => d.clone(),
@@ -276,6 +276,14 @@ impl Binder<'_> {
             .collect();
         let given = self.combine_parts(table, given)?;
         Ok((Rel::Values { cols, rows }, given))
+    }
+
+    /// `true` if a column is assigned DEFAULT. Nodes of version 5 refuse it in parentheses.
+    pub(super) fn takes_default(&self, e: &ast::Expr) -> Result<bool> {
+        if is_default(e) && matches!(e, ast::Expr::Nested(_)) {
+            self.check_stored_call("DEFAULT in parentheses", position(e))?;
+        }
+        Ok(is_default(e))
     }
 
     /// Builds a full row from the given values and the defaults of the other columns.
@@ -449,5 +457,5 @@ pub(super) fn check_insertable(
 
 /// `true` for the keyword DEFAULT, which sqlparser reads as an identifier.
 pub(super) fn is_default(e: &ast::Expr) -> bool {
-    matches!(e, ast::Expr::Identifier(i) if i.quote_style.is_none() && i.value.eq_ignore_ascii_case("default"))
+    matches!(strip_nested(e), ast::Expr::Identifier(i) if i.quote_style.is_none() && i.value.eq_ignore_ascii_case("default"))
 }

@@ -12,7 +12,7 @@ use sqlparser::ast::{self, MergeClauseKind, MergeInsertKind, MergeUpdateKind, Ta
 
 use super::expr::{Clause, Cx, position};
 use super::from::{conjuncts, hide, target_alias};
-use super::insert::{check_insertable, is_default};
+use super::insert::check_insertable;
 use super::part::Place;
 use super::returning::{Changes, Returned, Returning};
 use super::row::witness_column;
@@ -361,7 +361,7 @@ impl Binder<'_> {
         let mut given = Vec::with_capacity(values.len());
         for (place, e) in columns.iter().zip(values) {
             let column = &rows.table.columns[place.ordinal];
-            if is_default(e) {
+            if self.takes_default(e)? {
                 place.refuse_default()?;
                 continue;
             }

@@ -9,7 +9,6 @@ use super::current_of::cursor_of;
 use super::expr::{Clause, Cx, position, strip_nested};
 use super::from::{conjuncts, target_alias};
 use super::func::is_row_constructor;
-use super::insert::is_default;
 use super::part::{Assigned, Place};
 use super::returning::{Changes, Returned, Returning};
 use super::scope::{FromScope, Scope};
@@ -316,7 +315,7 @@ impl Binder<'_> {
         scope: &Scope<'_>,
     ) -> Result<(Place, Expr)> {
         let place = self.place(table, name, scope)?;
-        if is_default(value) {
+        if self.takes_default(value)? {
             place.refuse_default()?;
             let default = self.assigned_default(table, &table.columns[place.ordinal])?;
             return Ok((place, default));
