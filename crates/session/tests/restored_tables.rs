@@ -158,6 +158,19 @@ async fn a_restore_makes_no_second_type_of_a_name() {
 }
 
 #[tokio::test]
+async fn restored_types_and_relations_do_not_share_a_name() {
+    let schema = "create type e as enum ('a'); create type c as (a int);
+        create table t (v e); create table u (v c); create table w (id serial)";
+    let mut saved = Saved::new("namesakes", schema).await;
+    saved.run("drop table t, u, w; drop type e; drop type c").await;
+    saved.run("create sequence c; create type w_id_seq as (a int)").await;
+    saved.fails("restore table t from PLACE into e", "42710").await;
+    saved.fails("restore table u from PLACE", "42P07").await;
+    saved.run("restore table w from PLACE").await;
+    assert_eq!(saved.row("select count(*) from pg_class where relname = 'w_id_seq'").await, "1");
+}
+
+#[tokio::test]
 async fn an_empty_database_keeps_its_slots_and_extensions() {
     let mut saved = Saved::new("slots", "create table t (id int primary key)").await;
     saved.run("create database other").await;

@@ -185,7 +185,9 @@ impl Landing {
         let Choice { there, notices, .. } = &mut self.choice;
         let mut given: BTreeSet<(SchemaId, String)> = BTreeSet::new();
         let is_there = |schema: SchemaId, name: &str| {
-            there.get(&schema.0).is_some_and(|schema| now.relation_in(SchemaId(*schema), name).is_some())
+            there.get(&schema.0).copied().map(SchemaId).is_some_and(|schema| {
+                now.relation_in(schema, name).is_some() || now.type_in(schema, name).is_some_and(is_composite)
+            })
         };
         // Takes the first free name that is `wish` or has a number after it.
         let mut take = |schema: SchemaId, wish: &str| {
@@ -267,26 +269,35 @@ impl Landing {
         Ok(())
     }
 
-    /// Refuses a second type of one name. A table or a view is the type of its rows, too.
+    /// Refuses a second type of one name. A table or a view is the type of its rows, and a composite type is a relation.
     fn check_type_names(&self, now: &CatalogSnapshot) -> Result<()> {
+        let there = |schema: SchemaId| self.choice.there.get(&schema.0).copied().map(SchemaId);
+        // A new schema has only its id in the backup, which may be that of another one here.
+        let home = |schema: SchemaId| there(schema).ok_or(schema);
+        let mut new_types = BTreeSet::new();
         for descriptor in &self.descriptors {
-            let (schema, name) = match descriptor {
-                Descriptor::Table(table) => (table.schema, &table.name),
-                Descriptor::Object(o @ (Object::View(_) | Object::Type(_))) => {
-                    (o.head().schema, &o.head().name)
-                }
+            if let Descriptor::Object(Object::Type(ty)) = descriptor {
+                new_types.insert((home(ty.head.schema), ty.head.name.as_str()));
+            }
+        }
+        for descriptor in &self.descriptors {
+            let (schema, name, as_type) = match descriptor {
+                Descriptor::Table(table) => (table.schema, table.name.as_str(), None),
+                Descriptor::Object(Object::View(view)) => (view.head.schema, view.head.name.as_str(), None),
+                Descriptor::Object(o @ Object::Type(_)) => (o.head().schema, o.head().name.as_str(), Some(o)),
                 _ => continue,
             };
-            let Some(schema) = self.choice.there.get(&schema.0).copied().map(SchemaId) else { continue };
-            let has_rows = matches!(
-                now.relation_in(schema, name),
-                Some(Relation::Table(_) | Relation::Object(Object::View(_)))
-            );
-            if has_rows || now.type_in(schema, name).is_some() {
-                return Err(SqlError::new(
-                    SqlState::DUPLICATE_OBJECT,
-                    format!("type \"{name}\" already exists"),
-                ));
+            let relation = there(schema).and_then(|schema| now.relation_in(schema, name));
+            if matches!(relation, Some(Relation::Table(_) | Relation::Object(Object::View(_))))
+                || there(schema).is_some_and(|schema| now.type_in(schema, name).is_some())
+                || (as_type.is_none() && new_types.contains(&(home(schema), name)))
+            {
+                let message = format!("type \"{name}\" already exists");
+                return Err(SqlError::new(SqlState::DUPLICATE_OBJECT, message));
+            }
+            if relation.is_some() && as_type.is_some_and(is_composite) {
+                let message = format!("relation \"{name}\" already exists");
+                return Err(SqlError::new(SqlState::DUPLICATE_TABLE, message));
             }
         }
         Ok(())
@@ -508,6 +519,10 @@ fn with_present(database: &DatabaseDesc, now: &CatalogSnapshot) -> DatabaseDesc 
         }
     }
     merged
+}
+
+fn is_composite(object: &Object) -> bool {
+    matches!(object, Object::Type(ty) if ty.relation().is_some())
 }
 
 /// `true` if a restrictive policy of the descriptor names the role.
