@@ -171,6 +171,15 @@ async fn restored_types_and_relations_do_not_share_a_name() {
 }
 
 #[tokio::test]
+async fn no_database_takes_the_name_of_the_empty_template() {
+    let mut saved = Saved::new("template0", "create table t ()").await;
+    saved.run("create database other").await;
+    saved.fails("restore database defaultdb from PLACE into template0", "42P04").await;
+    saved.fails("create database template0", "42P04").await;
+    saved.fails("alter database other rename to template0", "42P04").await;
+}
+
+#[tokio::test]
 async fn an_empty_database_keeps_its_slots_and_extensions() {
     let mut saved = Saved::new("slots", "create table t (id int primary key)").await;
     saved.run("create database other").await;

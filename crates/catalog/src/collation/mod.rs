@@ -29,6 +29,9 @@ pub const C: u32 = 950;
 /// The database that CREATE DATABASE starts from, and that tools connect to when they know no other.
 pub const TEMPLATE: &str = "template1";
 
+/// The name of the empty template. It is no database here, and none may take its name.
+pub const EMPTY_TEMPLATE: &str = "template0";
+
 pub(crate) const MARK: &str = "\0collation ";
 
 /// The name in a COLLATE clause that marks a stored expression: within it, `"C"` has the cases and classes of ASCII.

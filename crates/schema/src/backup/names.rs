@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use meridian_backup::{Manifest, RestorePlan, Scope};
+use meridian_catalog::collation::EMPTY_TEMPLATE;
 use meridian_catalog::{CatalogSnapshot, Relation, SchemaId, TableDesc, TableRef};
 use meridian_datum::{Result, SqlError, SqlState};
 use meridian_plan::backup::Things;
@@ -154,6 +155,10 @@ impl Names<'_> {
                 }
                 let name = match name {
                     None => found.name.clone(),
+                    Some([name]) if name.as_str() == EMPTY_TEMPLATE => {
+                        let message = format!("database \"{name}\" already exists");
+                        return Err(SqlError::new(SqlState::DUPLICATE_DATABASE, message));
+                    }
                     Some([name]) => name.clone(),
                     Some(_) => return Err(too_long()),
                 };

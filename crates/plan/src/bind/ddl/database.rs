@@ -1,6 +1,6 @@
 //! CREATE, ALTER and DROP DATABASE.
 
-use meridian_catalog::collation::{Locale, TEMPLATE};
+use meridian_catalog::collation::{EMPTY_TEMPLATE, Locale, TEMPLATE};
 use meridian_catalog::{DatabaseDesc, Hint, Part, SchemaId};
 use meridian_datum::{Result, SqlError, SqlState};
 use meridian_types::Gate;
@@ -22,7 +22,7 @@ impl DdlBinder<'_> {
         options: &[(String, String)],
     ) -> Result<Ddl> {
         let name = self.ctx.snapshot.whole_database_name(name);
-        if self.ctx.snapshot.database(name).is_some() {
+        if name == EMPTY_TEMPLATE || self.ctx.snapshot.database(name).is_some() {
             let message = format!("database \"{name}\" already exists");
             if if_not_exists {
                 self.effects.notices.push(format!("{message}, skipping"));
@@ -80,7 +80,7 @@ impl DdlBinder<'_> {
                 let message = format!("permission denied to copy database \"{name}\"");
                 Err(SqlError::new(SqlState::INSUFFICIENT_PRIVILEGE, message))
             }
-            None if name == "template0" || name == TEMPLATE => Ok(None),
+            None if name == EMPTY_TEMPLATE || name == TEMPLATE => Ok(None),
             None => {
                 let message = format!("template database \"{name}\" does not exist");
                 Err(SqlError::new(SqlState::INVALID_CATALOG_NAME, message))
@@ -126,7 +126,7 @@ impl DdlBinder<'_> {
         let old = self.ctx.snapshot.whole_database_name(old);
         let database = self.own_database(old)?.id;
         let name = self.ctx.snapshot.whole_database_name(name);
-        if self.ctx.snapshot.database(name).is_some() {
+        if name == EMPTY_TEMPLATE || self.ctx.snapshot.database(name).is_some() {
             let message = format!("database \"{name}\" already exists");
             return Err(SqlError::new(SqlState::DUPLICATE_DATABASE, message));
         }
