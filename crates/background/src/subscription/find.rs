@@ -170,11 +170,26 @@ pub(super) fn found(table: &Table, condition: &Condition, before: usize) -> Stri
     condition.columns.iter().enumerate().map(part).collect::<Vec<_>>().join(" AND ")
 }
 
+/// Holds for a row that [`found`] finds if its values also have the old row's texts, which 1.0 and 1.00 have not.
+fn spelled_alike(table: &Table, condition: &Condition, before: usize) -> String {
+    let part = |(n, at): (usize, &usize)| {
+        let (name, parameter) = (name(&table.remote, *at), before + n + 1);
+        // Both sides get one type. Unlike a cast to text, `concat` calls no user's function.
+        condition.values[n].is_some().then(|| {
+            format!("concat(coalesce({name}, ${parameter})) COLLATE \"C\" = concat(coalesce(${parameter}, {name}))")
+        })
+    };
+    let parts: Vec<String> = condition.columns.iter().enumerate().filter_map(part).collect();
+    if parts.is_empty() { "true".to_owned() } else { parts.join(" AND ") }
+}
+
 /// Where a statement finds the old row of a change.
 pub(super) struct Sought {
     /// The table, as UPDATE and DELETE name it.
     pub(super) relation: String,
     pub(super) condition: String,
+    /// Chooses among several rows that fit.
+    preferred: String,
     /// For a partitioned table, which has no `ctid`: a query for the partitions of up to two rows that fit. Its
     /// parameters are the condition's values.
     pub(super) twins_query: Option<String>,
@@ -186,12 +201,17 @@ impl Sought {
         let mut sought = Sought {
             relation: relation.clone(),
             condition: found(table, condition, before),
+            preferred: String::new(),
             twins_query: None,
         };
-        if table.may_have_twins() && table.only.is_empty() {
+        if !table.may_have_twins() {
+            return sought;
+        }
+        sought.preferred = spelled_alike(table, condition, before);
+        if table.only.is_empty() {
             let fits = found(table, condition, 0);
             sought.twins_query = Some(format!("SELECT tableoid FROM {relation} WHERE {fits} LIMIT 2"));
-        } else if table.may_have_twins() {
+        } else {
             sought.limit_to_one_of(relation);
         }
         sought
@@ -199,8 +219,10 @@ impl Sought {
 
     /// Seeks only one of the rows that fit, in a table that is not partitioned.
     pub(super) fn limit_to_one_of(&mut self, relation: String) {
-        let fits = &self.condition;
-        self.condition = format!("{fits} AND ctid = (SELECT ctid FROM {relation} WHERE {fits} LIMIT 1)");
+        let (fits, preferred) = (&self.condition, &self.preferred);
+        let rows = format!("SELECT ctid FROM {relation} WHERE {fits}");
+        self.condition =
+            format!("{fits} AND ctid = coalesce(({rows} AND {preferred} LIMIT 1), ({rows} LIMIT 1))");
         self.relation = relation;
     }
 }

@@ -114,6 +114,23 @@ async fn values_are_read_as_the_type_that_their_column_has_now() {
 }
 
 #[tokio::test]
+async fn of_equal_rows_the_one_with_the_same_texts_changes() {
+    let mut f = Following::of(&[
+        "CREATE TABLE t (n numeric, v int)",
+        "INSERT INTO t VALUES (1.0, 0), (1.00, 0), (1.000, 0), (2.0, 0), (NULL, NULL)",
+    ])
+    .await;
+    let changes = vec![
+        Change::Update(1, Some(row(&["1.000", "0"])), row(&["1.000", "1"])),
+        Change::Delete(1, row(&["1.00", "0"])),
+        Change::Delete(1, row(&["2", "0"])),
+        Change::Delete(1, row(&["", ""])),
+    ];
+    f.receive_whole(&["n", "v"], changes).await;
+    assert_eq!(f.rows().await, "(1.0,0) (1.000,1)");
+}
+
+#[tokio::test]
 async fn a_receipt_of_the_publisher_waits_for_its_commit() {
     use meridian_services::receipts::token::{Receipt, Stamp};
     let mut f = Following::new().await;
