@@ -210,7 +210,8 @@ impl Target {
                 "user" => user = Some(value),
                 "password" => target.password = Some(value),
                 "dbname" => database = Some(value),
-                "application_name" | "fallback_application_name" => target.application = Some(value),
+                "application_name" => target.application = Some(value),
+                "fallback_application_name" => target.application = target.application.take().or(Some(value)),
                 "options" => target.options = Some(value),
                 "sslrootcert" => target.authorities = Some(value).filter(|file| !file.is_empty()),
                 "sslcert" => certificate = Some(value).filter(|file| !file.is_empty()),
@@ -403,6 +404,8 @@ mod tests {
         );
         assert_eq!(target.identity, Some(("c".to_owned(), "k".to_owned())));
         assert_eq!("keepalives=0".parse::<Target>().unwrap().keepalive, None);
+        let named: Target = "application_name=a fallback_application_name=b".parse().unwrap();
+        assert_eq!(named.application.as_deref(), Some("a"));
     }
 
     #[test]
