@@ -63,6 +63,8 @@ pub struct Temporary {
     /// Shared with the marks that transactions go back to.
     descriptors: Arc<BTreeMap<u32, Descriptor>>,
     on_commit: BTreeMap<TableId, OnCommit>,
+    /// The storages of forgotten tables. Their rows stay until the commit, for a rollback.
+    discarded: Vec<TableId>,
 }
 
 impl Temporary {
@@ -76,7 +78,7 @@ impl Temporary {
             notes: Notes::default(),
         };
         let (descriptors, on_commit) = Default::default();
-        Temporary { schema, next: FIRST_TEMPORARY_OID + 1, descriptors, on_commit }
+        Temporary { schema, next: FIRST_TEMPORARY_OID + 1, descriptors, on_commit, discarded: Vec::new() }
     }
 
     /// Whether there is none.
@@ -91,6 +93,8 @@ impl Temporary {
 
     /// Forgets all of them.
     pub fn clear(&mut self) {
+        let storages: Vec<TableId> = self.descriptors.keys().filter_map(|id| self.storage(*id)).collect();
+        self.discarded.extend(storages);
         self.descriptors = Arc::default();
         self.on_commit.clear();
     }
@@ -199,6 +203,7 @@ impl Temporary {
                 }
             }
         }
+        emptied.append(&mut self.discarded);
         emptied
     }
 
@@ -363,6 +368,21 @@ mod tests {
         assert!(!keeps_fields(&written, &row(&[int("b")])));
         assert!(!keeps_fields(&written, &row(&[int("b"), int("z")])));
         assert!(!keeps_fields(&written, &row(&[int("a"), ("b", DataType::Text)])));
+    }
+
+    #[test]
+    fn the_rows_of_discarded_tables_go_at_the_commit() {
+        let mut temporary = Temporary::new(DEFAULT_DATABASE, "root", 7);
+        let mut table = log();
+        (table.id, table.schema) = (TableId(temporary.allocate()), SchemaId::TEMPORARY);
+        temporary.apply(vec![CatalogChange::CreateTable(Box::new(table))]).unwrap();
+        let before = temporary.clone();
+        temporary.clear();
+        temporary.restore(before);
+        assert!(temporary.end_transaction().is_empty(), "a rollback keeps them");
+        temporary.clear();
+        assert_eq!(temporary.end_transaction(), [log().storage]);
+        assert!(temporary.end_transaction().is_empty());
     }
 
     #[test]
