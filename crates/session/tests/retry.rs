@@ -167,6 +167,23 @@ async fn a_restarted_statement_does_not_reuse_the_sequence_values_of_earlier_one
 }
 
 #[tokio::test]
+async fn a_restarted_statement_keeps_the_notices_of_earlier_ones() {
+    let (world, mut session) = world().await;
+    let mut older = world.session().await;
+    let function = "create function f() returns int language plpgsql
+        as $$ begin raise notice 'before'; return 1; end $$";
+    run_block(&mut session, function).await;
+    run_block(&mut session, "set cluster setting isolation.weakest = 'read committed'").await;
+    run_block(&mut session, "set default_transaction_isolation = 'read committed'").await;
+    run_block(&mut older, "begin; update t set b = 3 where a = 2").await;
+    let sql = "do $$ begin if f() > 0 then update t set b = 0 where b > 1; end if; end $$";
+    let mut routine = Box::pin(run_block(&mut session, sql));
+    assert!(futures::poll!(&mut routine).is_pending(), "the update waits for row 2");
+    run_block(&mut older, "commit").await;
+    assert_eq!(routine.await, "NOTICE: before\nDO\n");
+}
+
+#[tokio::test]
 async fn a_lone_execute_is_retried() {
     let (world, mut session) = world().await;
     run_block(&mut session, "prepare bump (int) as update t set b = b + $1 where a = 1 returning b").await;

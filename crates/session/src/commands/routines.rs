@@ -157,6 +157,8 @@ impl TopLevel<'_> {
             Box::pin(t.roll_back_kv()).await;
             t.attempt.has_run = false;
         }
+        // A statement that runs again drops the messages that wait, so none may be an earlier one's.
+        send_waiting(session, self.sink);
         match &planned.plan {
             StatementPlan::Query(_)
             | StatementPlan::PointSelect(_)
@@ -172,7 +174,6 @@ impl TopLevel<'_> {
             }
             StatementPlan::Explain(_) | StatementPlan::Session(_) | StatementPlan::Ddl(_) => {}
         }
-        session.client.send_warnings(self.sink);
         if !is_routine(planned)
             && !matches!(command, Some(SessionStatement::Set { .. } | SessionStatement::Show(_)))
         {
@@ -309,7 +310,7 @@ impl Host for TopLevel<'_> {
     fn tell(&mut self, level: Level, message: SqlError) {
         if let Some(severity) = severity(level) {
             // Messages of the functions that it has called come first.
-            self.session.client.send_warnings(self.sink);
+            send_waiting(self.session, self.sink);
             self.session.client.notice(self.sink, severity, &message);
             self.session.client.view.notices.alarm.set();
         }
@@ -325,6 +326,13 @@ impl Host for TopLevel<'_> {
             self.session.client.stop_late_locks(&mut self.session.txn).await?;
         }
         crate::run::answer::drain(self.sink).await
+    }
+}
+
+/// Moves the messages that wait into the answer. Under a function the sink would only put them back, at a cost for each.
+fn send_waiting(session: &Session, sink: &mut dyn ResultSink) {
+    if session.txn.calls.command.is_none() {
+        session.client.send_warnings(sink);
     }
 }
 
