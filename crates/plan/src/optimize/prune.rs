@@ -169,7 +169,7 @@ pub(crate) fn looked_up(rel: &Rel, conds: &Conjuncts, rows: f64, est: &Estimator
     if !rel.may_move() || !conds.iter().all(Expr::may_move) {
         return None;
     }
-    Some(super::restricted(rel.clone(), conds.clone(), est))
+    super::restricted(rel.clone(), conds.clone(), est).ok()
 }
 
 /// The first row in an order of a column, without NULLs, where these are rows of partitions or of UNION ALL: each input finds its own
@@ -179,7 +179,7 @@ pub(crate) fn foremost(rel: &Rel, order: Order, ty: &DataType, est: &Estimator<'
         partitions_read(rel)?;
     }
     let is_known = Expr::IsNull { input: Box::new(Expr::column(order.col, ty.clone())), negated: true };
-    let input = Box::new(super::restricted(rel.clone(), Conjuncts::new(vec![is_known]), est));
+    let input = Box::new(super::restricted(rel.clone(), Conjuncts::new(vec![is_known]), est).ok()?);
     let one = Expr::Const(Datum::Int(1), DataType::Int8);
     let sorted = Rel::Sort { input, keys: vec![order] };
     Some(Rel::Limit { input: Box::new(sorted), limit: Some(one), offset: None })
