@@ -262,7 +262,7 @@ mod tests {
     fn random_keys_come_into_their_buckets() {
         for bits in [0, 21, 22, 63, 0xff] {
             let number =
-                in_buckets(&Datum::Int(i64::MAX - i64::from(bits) * BLOCK), 22..43).as_int().unwrap();
+                in_buckets(&Datum::Int(i64::MAX - i64::from(bits) * BLOCK), 22..43).expect_int().unwrap();
             assert!((22..43).contains(&regional::bucket_of_number(number)));
             let Datum::Uuid(uuid) = in_buckets(&Datum::Uuid([bits; 16]), 22..43) else { panic!("no uuid") };
             assert!((22..43).contains(&regional::bucket_of_uuid(u128::from_be_bytes(uuid))));

@@ -87,7 +87,7 @@ impl Datum {
     ///
     /// # Panics
     /// When the value is of another representation: the planner has typed the expression wrongly.
-    pub fn as_bool(&self) -> Option<bool> {
+    pub fn expect_bool(&self) -> Option<bool> {
         match self {
             Datum::Null => None,
             Datum::Bool(b) => Some(*b),
@@ -99,7 +99,7 @@ impl Datum {
     ///
     /// # Panics
     /// When the value is of another representation.
-    pub fn as_int(&self) -> Option<i64> {
+    pub fn expect_int(&self) -> Option<i64> {
         match self {
             Datum::Null => None,
             Datum::Int(i) => Some(*i),
@@ -111,7 +111,7 @@ impl Datum {
     ///
     /// # Panics
     /// When the value is of another representation.
-    pub fn as_str(&self) -> Option<&str> {
+    pub fn expect_str(&self) -> Option<&str> {
         match self {
             Datum::Null => None,
             Datum::Text(s) | Datum::Char(s) => Some(s),
@@ -123,7 +123,7 @@ impl Datum {
     ///
     /// # Panics
     /// When the value is of another representation.
-    pub fn as_array(&self) -> Option<&ArrayValue> {
+    pub fn expect_array(&self) -> Option<&ArrayValue> {
         match self {
             Datum::Null => None,
             Datum::Array(a) => Some(a),

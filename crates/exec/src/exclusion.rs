@@ -219,7 +219,7 @@ impl Exclusion {
     /// Whether all operators are true of two rows that agree on the columns before theirs.
     fn operators_hold(&self, stmt: &Statement, one: &[Datum], other: &[Datum]) -> Result<bool> {
         for (at, operator) in (self.equal(one)..).zip(&self.operators) {
-            if operator.call(&stmt.eval, &[one[at].clone(), other[at].clone()])?.as_bool() != Some(true) {
+            if operator.call(&stmt.eval, &[one[at].clone(), other[at].clone()])?.expect_bool() != Some(true) {
                 return Ok(false);
             }
         }

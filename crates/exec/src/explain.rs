@@ -88,7 +88,7 @@ impl Statement {
         for row in self.session.settings_rows(&table) {
             let [name, value, unit, built_in] = ["name", "setting", "unit", "boot_val"].map(|column| {
                 let at = table.columns.iter().position(|c| c.name == column);
-                at.and_then(|at| row.get(at)?.as_str()).unwrap_or_default()
+                at.and_then(|at| row.get(at)?.expect_str()).unwrap_or_default()
             });
             if value != built_in && (name.starts_with("enable_") || PLANNER_SETTINGS.contains(&name)) {
                 changed.push((name.to_owned(), format!("{value}{unit}")));

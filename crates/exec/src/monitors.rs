@@ -21,7 +21,7 @@ fn int(n: u64) -> Datum {
 }
 
 fn oid(value: &Datum) -> u32 {
-    value.as_int().unwrap_or_default() as u32
+    value.expect_int().unwrap_or_default() as u32
 }
 
 impl Sums {
@@ -176,7 +176,7 @@ pub(crate) async fn fill(stmt: &Statement, view: &VirtualTable, rows: &mut Rows)
             for row in rows {
                 let id = oid(&row[0]);
                 row[2] =
-                    int(sessions.iter().filter(|s| row[1].as_str() == Some(s.database.as_str())).count()
+                    int(sessions.iter().filter(|s| row[1].expect_str() == Some(s.database.as_str())).count()
                         as u64);
                 set(view, row, |column| sums.of_database(stmt, id, column));
             }
@@ -214,7 +214,7 @@ pub(crate) async fn call(stmt: &Statement, function: CatalogFunction, args: &[Da
             Some(oid(&args[0])).filter(|id| meridian_catalog::relation_name(&stmt.catalog, *id).is_some())
         }
         F::ResetStatementCounts => view("statements"),
-        F::ResetSharedCounts => match args[0].as_str().unwrap_or_default() {
+        F::ResetSharedCounts => match args[0].expect_str().unwrap_or_default() {
             name @ ("archiver" | "bgwriter" | "recovery_prefetch" | "wal") => view(name),
             name @ ("checkpointer" | "io" | "slru") if stmt.eval.postgres_version().is_18() => view(name),
             other => {

@@ -34,7 +34,7 @@ impl Pattern {
 
     /// The common prefix of all matching texts.
     pub(crate) fn prefix(self, pattern: &Datum) -> String {
-        let pattern = pattern.as_str().unwrap_or_default();
+        let pattern = pattern.expect_str().unwrap_or_default();
         match self {
             Pattern::Like => like_prefix(pattern),
             Pattern::Regex => regex_prefix(pattern),
@@ -177,7 +177,9 @@ pub(crate) fn last_row(limit: &Expr, offset: &Expr) -> Expr {
 }
 
 fn sum_of_rows(limit: &Datum, offset: &Datum) -> Datum {
-    limit.as_int().map_or(Datum::Null, |rows| Datum::Int(rows.saturating_add(offset.as_int().unwrap_or(0))))
+    limit
+        .expect_int()
+        .map_or(Datum::Null, |rows| Datum::Int(rows.saturating_add(offset.expect_int().unwrap_or(0))))
 }
 
 static LIKE_PREFIX: FunctionDef = FunctionDef {
@@ -204,14 +206,16 @@ static EARLIEST: FunctionDef = FunctionDef {
     result: Ty::Any,
     volatility: Volatility::Stable,
     eval: Code::Plain(|eval, args| {
-        Ok(time_edge(eval, &args[0], args[1].as_str().unwrap_or_default(), false))
+        Ok(time_edge(eval, &args[0], args[1].expect_str().unwrap_or_default(), false))
     }),
     ..LIKE_PREFIX
 };
 
 static LATEST: FunctionDef = FunctionDef {
     name: "latest",
-    eval: Code::Plain(|eval, args| Ok(time_edge(eval, &args[0], args[1].as_str().unwrap_or_default(), true))),
+    eval: Code::Plain(|eval, args| {
+        Ok(time_edge(eval, &args[0], args[1].expect_str().unwrap_or_default(), true))
+    }),
     ..EARLIEST
 };
 

@@ -108,7 +108,7 @@ fn arguments<'e>(e: &'e Expr, def: &'static FunctionDef) -> Option<&'e [Expr]> {
 /// The text and the collator of an expression that makes a sort key.
 pub fn as_key(e: &Expr) -> Option<(&Expr, Collator)> {
     let [text, name] = arguments(e, &KEY)? else { return None };
-    Some((text, Collator::stored(name.as_const()?.as_str()?, VERSION).ok()?))
+    Some((text, Collator::stored(name.as_const()?.expect_str()?, VERSION).ok()?))
 }
 
 /// `true` for an expression that [`Keying::of`] has made.
@@ -124,7 +124,7 @@ pub(crate) fn searched(e: &Expr, collator: Option<Collator>) -> Option<&Expr> {
 /// The text under a label, its collation, and `true` if COLLATE named that.
 pub(crate) fn as_label(e: &Expr) -> Option<(&Expr, u32, bool)> {
     let [text, oid, is_explicit] = arguments(e, &LABEL)? else { return None };
-    Some((text, oid.as_const()?.as_int()? as u32, is_explicit.as_const()?.as_bool()?))
+    Some((text, oid.as_const()?.expect_int()? as u32, is_explicit.as_const()?.expect_bool()?))
 }
 
 /// Removes all labels. Returns `false` if there were none.

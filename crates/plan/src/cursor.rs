@@ -51,7 +51,7 @@ impl KeyLayout {
         values: &[Datum],
     ) -> Option<(&'c TableRef, Vec<Datum>)> {
         let member = match self.places.iter().position(|place| *place == self.table.columns.len()) {
-            Some(at) => TableId(values[at].as_int()? as u32),
+            Some(at) => TableId(values[at].expect_int()? as u32),
             None => self.table.id,
         };
         let member = catalog.table(member)?;

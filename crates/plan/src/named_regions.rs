@@ -29,7 +29,7 @@ impl Accesses<'_> {
             Expr::Param { index, .. } => self.params.get(*index),
             other => other.as_const(),
         });
-        self.found.borrow_mut().push((table.id, value.and_then(Datum::as_str).map(str::to_owned)));
+        self.found.borrow_mut().push((table.id, value.and_then(Datum::expect_str).map(str::to_owned)));
     }
 
     /// A row that moves lies in two regions.

@@ -261,7 +261,7 @@ impl Alteration {
         }
         for (name, condition) in &self.checks {
             let result = ctx.column(condition, slots).await?;
-            if (0..slots.len()).any(|r| result.get(r).as_bool() == Some(false)) {
+            if (0..slots.len()).any(|r| result.get(r).expect_bool() == Some(false)) {
                 return Err(is_violated(ctx.stmt, &self.table, name));
             }
         }

@@ -367,7 +367,7 @@ impl<'a> Conditions<'a> {
         }
         for (name, condition) in &self.checks {
             let result = statement.ctx().column(condition, &rows).await?;
-            if (0..rows.len()).any(|r| result.get(r).as_bool() == Some(false)) {
+            if (0..rows.len()).any(|r| result.get(r).expect_bool() == Some(false)) {
                 return Err(is_violated(statement, self.table, name));
             }
         }

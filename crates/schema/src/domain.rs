@@ -213,7 +213,7 @@ async fn check(statement: &Statement, altered: &AlteredDomain, columns: &[&Domai
 
 async fn meets(statement: &Statement, altered: &AlteredDomain, value: &Datum) -> Result<bool> {
     let row = Row::Values(std::slice::from_ref(value));
-    Ok(statement.ctx().value(&altered.condition, row).await?.as_bool() != Some(false))
+    Ok(statement.ctx().value(&altered.condition, row).await?.expect_bool() != Some(false))
 }
 
 fn violation(altered: &AlteredDomain, column: &str, table: &str) -> SqlError {

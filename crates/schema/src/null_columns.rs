@@ -36,5 +36,9 @@ pub(crate) async fn meet(
         return false;
     }
     let nulls = vec![Datum::Null; ids.len()];
-    statement.ctx().value(check, Row::Values(&nulls)).await.is_ok_and(|value| value.as_bool() != Some(false))
+    statement
+        .ctx()
+        .value(check, Row::Values(&nulls))
+        .await
+        .is_ok_and(|value| value.expect_bool() != Some(false))
 }

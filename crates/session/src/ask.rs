@@ -108,7 +108,7 @@ fn to_json(context: &EvalContext, value: &Datum, field: &crate::Field) -> Result
     }
     let function = lookup_function("to_json", std::slice::from_ref(&field.data_type))?;
     let json = function.call(context, std::slice::from_ref(value))?;
-    Ok(json.as_str().unwrap_or("null").to_owned())
+    Ok(json.expect_str().unwrap_or("null").to_owned())
 }
 
 fn quoted(context: &EvalContext, text: &str) -> Result<String, SqlError> {

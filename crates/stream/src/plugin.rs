@@ -113,7 +113,7 @@ impl Literal {
 pub(crate) fn flag(name: &str, value: &str) -> Result<bool> {
     let read = parse_text(&EvalContext::default(), value, &DataType::Bool);
     read.ok()
-        .and_then(|flag| flag.as_bool())
+        .and_then(|flag| flag.expect_bool())
         .ok_or_else(|| SqlError::invalid_parameter(unreadable(name, value)))
 }
 

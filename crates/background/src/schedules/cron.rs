@@ -58,9 +58,9 @@ impl<'a> CronTables<'a> {
              WHERE active AND cron.database_name() = current_database()::text{only}"
         );
         let declaration = |row: Vec<Datum>| {
-            let text = |at: usize| row[at].as_str().map(str::to_owned);
+            let text = |at: usize| row[at].expect_str().map(str::to_owned);
             Some(Declaration {
-                source: ScheduleSource::Cron(self.jobs.id, row[0].as_int()?),
+                source: ScheduleSource::Cron(self.jobs.id, row[0].expect_int()?),
                 name: format!("cron {}.{}", self.database, text(1)?),
                 times: text(2)?,
                 statement: text(3)?,
@@ -93,7 +93,7 @@ impl<'a> CronTables<'a> {
             "INSERT INTO cron.job_run_details (jobid, database, username, command, status, start_time) \
              VALUES ({id}, {database}, {user}, {command}, 'running', now()) RETURNING runid"
         );
-        let run = self.query(&begin).await?.first().and_then(|row| row.first()?.as_int());
+        let run = self.query(&begin).await?.first().and_then(|row| row.first()?.expect_int());
         let run = run.ok_or_else(|| SqlError::internal("a run has got no number"))?;
         let ran =
             run_statement(self.log_in(job, super::origin_of(running)).await, running, &job.statement).await;

@@ -445,7 +445,7 @@ impl Applier {
         ran?;
         let [first, _] = rows.as_slice() else { return Ok(()) };
         let catalog = self.session.snapshot();
-        let partition = first[0].as_int().and_then(|oid| catalog.table(TableId(oid as u32)));
+        let partition = first[0].expect_int().and_then(|oid| catalog.table(TableId(oid as u32)));
         let partition = partition.ok_or_else(|| SqlError::internal("a row lies in no partition"))?;
         let schema = quote_ident(catalog.schema_name(partition));
         sought.limit_to_one_of(format!("ONLY {schema}.{}", quote_ident(&partition.name)));

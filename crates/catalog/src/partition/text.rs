@@ -27,7 +27,7 @@ fn constant_in(eval: &EvalContext, value: &Datum, ty: &DataType, is_typed: bool)
     let text = to_text(eval, &meridian_datum::collation::text_of(value, &element), ty);
     let is_plain = match ty {
         _ if value.is_null() => return "NULL".to_owned(),
-        DataType::Bool => return if value.as_bool() == Some(true) { "true" } else { "false" }.to_owned(),
+        DataType::Bool => return if value.expect_bool() == Some(true) { "true" } else { "false" }.to_owned(),
         DataType::Int4 => !text.starts_with('-'),
         DataType::Numeric(_) => text.starts_with(|c: char| c.is_ascii_digit()) && text.contains('.'),
         _ => false,

@@ -124,7 +124,7 @@ impl AggState {
         let (State::Min(best) | State::Max(best)) = &mut self.0 else {
             panic!("a text was fed to another state");
         };
-        if best.as_str().is_none_or(|old| if is_least { text < old } else { text > old }) {
+        if best.expect_str().is_none_or(|old| if is_least { text < old } else { text > old }) {
             *best = Datum::from(text);
         }
     }
@@ -597,14 +597,14 @@ fn numeric_moment(m: Moment, count: i64, sum: &Decimal, squares: &Decimal) -> Re
 
 /// Arrays that become one of a dimension more must be alike.
 fn check_nested(first: Option<&Datum>, next: &Datum) -> Result<()> {
-    let Some(next) = next.as_array().map(ArrayValue::dimensions) else {
+    let Some(next) = next.expect_array().map(ArrayValue::dimensions) else {
         return Err(SqlError::new(SqlState::NULL_VALUE_NOT_ALLOWED, "cannot accumulate null arrays"));
     };
     if next.is_empty() {
         return Err(SqlError::new(SqlState::ARRAY_SUBSCRIPT_ERROR, "cannot accumulate empty arrays"));
     }
     crate::array::check_dimensions(next.len() + 1)?;
-    if first.and_then(Datum::as_array).is_some_and(|first| first.dimensions() != next) {
+    if first.and_then(Datum::expect_array).is_some_and(|first| first.dimensions() != next) {
         return Err(SqlError::new(
             SqlState::ARRAY_SUBSCRIPT_ERROR,
             "cannot accumulate arrays of different dimensionality",
@@ -615,7 +615,7 @@ fn check_nested(first: Option<&Datum>, next: &Datum) -> Result<()> {
 
 /// The JSON of parts that are JSON, with blanks where PostgreSQL has them.
 fn json_of(parts: &[Datum], how: JsonAgg) -> String {
-    let part = |d: &Datum| d.as_str().unwrap_or("null").to_owned();
+    let part = |d: &Datum| d.expect_str().unwrap_or("null").to_owned();
     let is_kept = |value: &Datum| !(how.skips_nulls && value.is_null());
     if how.is_object {
         let members = parts.chunks_exact(2).filter(|pair| is_kept(&pair[1]));
@@ -638,7 +638,7 @@ fn gathered(values: &[Datum], arg_type: &DataType) -> ArrayValue {
     let DataType::Array(element) = arg_type else {
         return ArrayValue::new(arg_type.clone(), values.to_vec());
     };
-    let arrays: Vec<&ArrayValue> = values.iter().filter_map(Datum::as_array).collect();
+    let arrays: Vec<&ArrayValue> = values.iter().filter_map(Datum::expect_array).collect();
     let mut dimensions = vec![Dimension { len: arrays.len() as i32, lower: 1 }];
     dimensions.extend_from_slice(arrays[0].dimensions());
     let elements = arrays.iter().flat_map(|a| a.elements().iter().cloned()).collect();

@@ -24,7 +24,7 @@ pub static KEY: FunctionDef =
 
 /// `(key, type)`: the text of a key.
 pub static TEXT: FunctionDef = def("text_of_key", &[Any, Oid], Any, |_, a| {
-    let ty = a[1].as_int().and_then(|oid| DataType::from_oid(oid as u32, -1));
+    let ty = a[1].expect_int().and_then(|oid| DataType::from_oid(oid as u32, -1));
     Ok(text_of(&a[0], &ty.unwrap_or(DataType::Text)))
 });
 
@@ -47,13 +47,13 @@ pub static UPPER: FunctionDef =
 
 /// `(text, collator)`: `initcap` in the collator's language.
 pub static INITCAP: FunctionDef = def("initcap", &[Text, Text], Text, |_, a| match language(a)? {
-    Some(of) if a[1].as_str() != Some(FULL_UNICODE) => Ok(words::titled(text(a), &of.0.language).into()),
+    Some(of) if a[1].expect_str() != Some(FULL_UNICODE) => Ok(words::titled(text(a), &of.0.language).into()),
     _ => initcap_of_runs(a),
 });
 
 /// `initcap` that takes each run of letters and digits for a word. ICU's collations had it before cluster version 6.
 pub(crate) fn initcap_of_runs(args: &[Datum]) -> Result<Datum> {
-    let is_full = args[1].as_str() == Some(FULL_UNICODE);
+    let is_full = args[1].expect_str() == Some(FULL_UNICODE);
     Ok(Datum::from(if is_full { titled(text(args)) } else { capitalized(text(args), language(args)?) }))
 }
 
@@ -81,12 +81,12 @@ pub static ICU_PATTERN: FunctionDef = def("icu_pattern", &[Any], Any, |_, a| {
 fn each_text(value: &Datum, change: &dyn Fn(&str) -> String) -> Datum {
     match value {
         Datum::Array(array) => Datum::Array(array.mapped(DataType::Text, |e| each_text(e, change)).into()),
-        _ => value.as_str().map_or(Datum::Null, |text| change(text).into()),
+        _ => value.expect_str().map_or(Datum::Null, |text| change(text).into()),
     }
 }
 
 fn text(args: &[Datum]) -> &str {
-    args[0].as_str().unwrap_or_default()
+    args[0].expect_str().unwrap_or_default()
 }
 
 pub(crate) fn collator(name: &Datum) -> Result<Collator> {
@@ -94,7 +94,7 @@ pub(crate) fn collator(name: &Datum) -> Result<Collator> {
         /// Each row asks, and nearly always for the collator of the row before.
         static LAST: Cell<Option<Collator>> = const { Cell::new(None) };
     }
-    let name = name.as_str().unwrap_or_default();
+    let name = name.expect_str().unwrap_or_default();
     let found =
         LAST.get().filter(|last| last.name() == name).map_or_else(|| Collator::stored(name, VERSION), Ok)?;
     LAST.set(Some(found));
@@ -102,7 +102,7 @@ pub(crate) fn collator(name: &Datum) -> Result<Collator> {
 }
 
 fn language(args: &[Datum]) -> Result<Option<Collator>> {
-    match args[1].as_str() {
+    match args[1].expect_str() {
         Some(ASCII) => Ok(None),
         Some(FULL_UNICODE) => Collator::stored("und", VERSION).map(Some),
         _ => collator(&args[1]).map(Some),

@@ -35,7 +35,7 @@ pub fn collated_search(name: &str) -> Option<&'static FunctionDef> {
 }
 
 fn text(value: &Datum) -> &str {
-    value.as_str().unwrap_or_default()
+    value.expect_str().unwrap_or_default()
 }
 
 fn collator_of(args: &[Datum]) -> Result<Collator> {
@@ -77,7 +77,7 @@ fn parts(a: &[Datum]) -> Result<Vec<&str>> {
 }
 
 fn split_part(a: &[Datum]) -> Result<Datum> {
-    let (all, number) = (parts(a)?, a[2].as_int().unwrap_or_default());
+    let (all, number) = (parts(a)?, a[2].expect_int().unwrap_or_default());
     let at = match number {
         0 => return Err(SqlError::invalid_parameter("field position must not be zero")),
         1.. => number - 1,
@@ -87,13 +87,13 @@ fn split_part(a: &[Datum]) -> Result<Datum> {
 }
 
 fn to_array(a: &[Datum]) -> Result<Datum> {
-    let (rules, Some(whole)) = (collator_of(a)?, a[0].as_str()) else { return Ok(Datum::Null) };
+    let (rules, Some(whole)) = (collator_of(a)?, a[0].expect_str()) else { return Ok(Datum::Null) };
     let all = match &a[1] {
         _ if whole.is_empty() => Vec::new(),
         Datum::Null => whole.split_inclusive(|_: char| true).collect(),
         _ => parts(a)?,
     };
-    let null = a[2].as_str().filter(|_| a.len() == 4);
+    let null = a[2].expect_str().filter(|_| a.len() == 4);
     let element = |part: &str| {
         if null.is_some_and(|null| rules.are_equal(part, null)) { Datum::Null } else { Datum::from(part) }
     };

@@ -92,7 +92,7 @@ fn a_comparison_that_stops_early_has_the_order_of_the_keys() {
             let texts = crate::Column::from_datums(&ty, values);
             let keys = collator.keys(&texts);
             for a in 0..texts.len() {
-                assert_eq!(text_of(&keys.get(a), &ty).as_str(), texts.get(a).as_str());
+                assert_eq!(text_of(&keys.get(a), &ty).expect_str(), texts.get(a).expect_str());
                 for b in 0..texts.len() {
                     let wanted = collator.key(&texts.get(a)).cmp(&collator.key(&texts.get(b)));
                     assert_eq!(

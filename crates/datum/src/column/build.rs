@@ -210,7 +210,7 @@ impl Column {
     /// When the value is not of the column's representation.
     pub fn push_ref(&mut self, value: &Datum) {
         match self {
-            Column::Bool(v) => v.push(value.as_bool()),
+            Column::Bool(v) => v.push(value.expect_bool()),
             Column::Int(kind, v) => v.push(kind.value(value)),
             Column::Float8(v) => v.push(match value {
                 Datum::Null => None,
@@ -225,7 +225,7 @@ impl Column {
                 },
                 other => panic!("a column of numeric was given {other:?}"),
             },
-            Column::Text(v) | Column::Char(v) => v.push(value.as_str()),
+            Column::Text(v) | Column::Char(v) => v.push(value.expect_str()),
             Column::Datum(v) => v.push(value.clone()),
         }
     }

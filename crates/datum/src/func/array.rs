@@ -246,7 +246,7 @@ fn fill(ctx: &EvalContext, a: &[Datum]) -> Result<Datum> {
         return Err(subscripts("wrong number of array subscripts", detail));
     }
     let numbers = |of: &ArrayValue| -> Result<Vec<i32>> {
-        let number = |d: &Datum| d.as_int().map(|v| v as i32);
+        let number = |d: &Datum| d.expect_int().map(|v| v as i32);
         let all: Option<Vec<i32>> = of.elements().iter().map(number).collect();
         all.ok_or_else(|| SqlError::new(SqlState::NULL_VALUE_NOT_ALLOWED, "dimension values cannot be null"))
     };

@@ -26,8 +26,8 @@ pub(super) fn parsed_names(
     fold: fn(&str) -> String,
     skip_blanks: fn(&str) -> &str,
 ) -> Result<Datum> {
-    let text = a[0].as_str().unwrap_or_default();
-    let is_strict = a.get(1).and_then(Datum::as_bool).unwrap_or(true);
+    let text = a[0].expect_str().unwrap_or_default();
+    let is_strict = a.get(1).and_then(Datum::expect_bool).unwrap_or(true);
     let invalid = |detail: &'static str| {
         let e = SqlError::invalid_parameter(format!("string is not a valid identifier: \"{text}\""));
         if detail.is_empty() { e } else { e.with_detail(detail) }
@@ -85,7 +85,7 @@ fn unistr(_: &EvalContext, a: &[Datum]) -> Result<Datum> {
     let syntax = |message: String| SqlError::new(SqlState::SYNTAX_ERROR, message);
     let lone = || syntax("invalid Unicode surrogate pair".to_owned());
     let mut out = String::new();
-    let mut rest = a[0].as_str().unwrap_or_default();
+    let mut rest = a[0].expect_str().unwrap_or_default();
     // The first half of a pair that stands for one character.
     let mut high: Option<u32> = None;
     while let Some(at) = rest.find('\\') {

@@ -82,7 +82,7 @@ impl<'a> Document<'a> for Node<'a> {
 
 impl<'a> Document<'a> for Written<'a> {
     fn of(datum: &'a Datum) -> Self {
-        Written::new(datum.as_str().expect("strict functions get no NULL"))
+        Written::new(datum.expect_str().expect("strict functions get no NULL"))
     }
 
     fn kind(self) -> Kind {
@@ -141,7 +141,7 @@ pub(super) fn position_of(step: &str) -> Option<i32> {
 /// What a path of keys and numbers leads to.
 fn follow<'a, D: Document<'a>>(mut document: D, path: &[Datum]) -> Result<Option<D>> {
     for step in path {
-        let Some(step) = step.as_str() else { return Ok(None) };
+        let Some(step) = step.expect_str() else { return Ok(None) };
         let next = match document.kind() {
             Kind::Object => document.member(step)?,
             Kind::Array => position_of(step).and_then(|at| element(document, i64::from(at))),
@@ -156,7 +156,7 @@ fn follow<'a, D: Document<'a>>(mut document: D, path: &[Datum]) -> Result<Option
 }
 
 fn path(a: &Datum) -> &[Datum] {
-    a.as_array().map_or(&[], |a| a.elements())
+    a.expect_array().map_or(&[], |a| a.elements())
 }
 
 fn value<'a, D: Document<'a>>(found: Option<D>) -> Result<Datum> {
@@ -168,11 +168,11 @@ fn text<'a, D: Document<'a>>(found: Option<D>) -> Result<Datum> {
 }
 
 fn member<'a, D: Document<'a>>(a: &'a [Datum]) -> Result<Option<D>> {
-    D::of(&a[0]).member(a[1].as_str().unwrap_or_default())
+    D::of(&a[0]).member(a[1].expect_str().unwrap_or_default())
 }
 
 fn numbered<'a, D: Document<'a>>(a: &'a [Datum]) -> Option<D> {
-    element(D::of(&a[0]), a[1].as_int().unwrap_or_default())
+    element(D::of(&a[0]), a[1].expect_int().unwrap_or_default())
 }
 
 /// PostgreSQL takes a scalar by itself for an array of one element here.
@@ -283,7 +283,7 @@ fn strip(document: Node<'_>, in_arrays: bool) -> Value<'_> {
 
 fn json_strip_nulls(_: &EvalContext, a: &[Datum]) -> Result<Datum> {
     let mut out = String::new();
-    strip_written(a[0].as_str().unwrap_or_default(), a.get(1) == Some(&Datum::Bool(true)), &mut out)?;
+    strip_written(a[0].expect_str().unwrap_or_default(), a.get(1) == Some(&Datum::Bool(true)), &mut out)?;
     Ok(Datum::from(out))
 }
 

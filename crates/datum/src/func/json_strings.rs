@@ -30,7 +30,7 @@ impl Leaves {
 /// Calls `visit` for each token of a `json`, with its text and `true` for a key. It does not recurse, because a `json`
 /// may be nested to any depth.
 fn each_token(json: &Datum, mut visit: impl FnMut(Token, &str, bool) -> Result<()>) -> Result<()> {
-    let text = json.as_str().unwrap_or_default();
+    let text = json.expect_str().unwrap_or_default();
     let mut lexer = Lexer::new(text);
     loop {
         let token = lexer.token()?;
@@ -61,7 +61,7 @@ fn each(document: Node<'_>, leaves: Leaves, take: EachString<'_>) -> Result<()> 
         Kind::Bool(_) => leaves.booleans,
         Kind::Null => false,
     };
-    if counts && let Some(text) = Document::text(document)?.as_str() {
+    if counts && let Some(text) = Document::text(document)?.expect_str() {
         take(text);
     }
     Ok(())

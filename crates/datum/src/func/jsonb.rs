@@ -50,7 +50,7 @@ fn has(document: Node<'_>, key: &str) -> bool {
 }
 
 fn texts(datum: &Datum) -> impl Iterator<Item = &str> {
-    datum.as_array().into_iter().flat_map(|a| a.elements()).filter_map(Datum::as_str)
+    datum.expect_array().into_iter().flat_map(|a| a.elements()).filter_map(Datum::expect_str)
 }
 
 /// `||`: members of both objects, of which the right ones win; else one array of all elements.
@@ -90,7 +90,7 @@ pub(super) fn without_keys(_: &EvalContext, a: &[Datum]) -> Result<Datum> {
     if matches!(a, [Datum::Null, ..] | [_, Datum::Null]) {
         return Ok(Datum::Null);
     }
-    without(node(&a[0]), &a[1..].iter().filter_map(Datum::as_str).collect::<Vec<_>>())
+    without(node(&a[0]), &a[1..].iter().filter_map(Datum::expect_str).collect::<Vec<_>>())
 }
 
 fn without_element(document: Node<'_>, at: i64) -> Result<Datum> {
@@ -123,7 +123,7 @@ fn changed<'a>(
     change: Change,
     new: Option<Node<'a>>,
 ) -> Result<Value<'a>> {
-    let step = path[level].as_str().ok_or_else(|| {
+    let step = path[level].expect_str().ok_or_else(|| {
         let message = format!("path element at position {} is null", level + 1);
         SqlError::new(SqlState::NULL_VALUE_NOT_ALLOWED, message)
     })?;
@@ -178,7 +178,7 @@ fn changed<'a>(
 
 fn change(a: &[Datum], change: Change) -> Result<Datum> {
     let document = node(&a[0]);
-    let path = a[1].as_array().map_or(&[][..], |a| a.elements());
+    let path = a[1].expect_array().map_or(&[][..], |a| a.elements());
     if document.kind().is_scalar() {
         let what = if change == Change::Delete { "delete path" } else { "set path" };
         return Err(SqlError::invalid_parameter(format!("cannot {what} in scalar")));
@@ -192,7 +192,7 @@ fn change(a: &[Datum], change: Change) -> Result<Datum> {
 }
 
 fn flag(a: &[Datum], at: usize, default: bool) -> bool {
-    a.get(at).and_then(Datum::as_bool).unwrap_or(default)
+    a.get(at).and_then(Datum::expect_bool).unwrap_or(default)
 }
 
 fn set(a: &[Datum]) -> Result<Datum> {
@@ -204,7 +204,7 @@ fn set_lax(_: &EvalContext, a: &[Datum]) -> Result<Datum> {
     if a[0].is_null() || a[1].is_null() || a.get(3).is_some_and(Datum::is_null) {
         return Ok(Datum::Null);
     }
-    let Some(treatment) = a.get(4).map_or(Some("use_json_null"), Datum::as_str) else {
+    let Some(treatment) = a.get(4).map_or(Some("use_json_null"), Datum::expect_str) else {
         return Err(SqlError::invalid_parameter(
             "null_value_treatment must be \"delete_key\", \"return_target\", \"use_json_null\", or \"raise_exception\"",
         ));
@@ -238,14 +238,14 @@ fn set_lax(_: &EvalContext, a: &[Datum]) -> Result<Datum> {
 fn pairs(a: &[Datum]) -> Result<Vec<(String, Option<String>)>> {
     let wrong = |message: &'static str| SqlError::new(SqlState::ARRAY_SUBSCRIPT_ERROR, message);
     let list = |d: &Datum| -> Vec<Option<String>> {
-        let elements = d.as_array().into_iter().flat_map(|a| a.elements());
-        elements.map(|e| e.as_str().map(str::to_owned)).collect()
+        let elements = d.expect_array().into_iter().flat_map(|a| a.elements());
+        elements.map(|e| e.expect_str().map(str::to_owned)).collect()
     };
-    let dimensions = |d: &Datum| d.as_array().map_or(0, |a| a.dimensions().len());
+    let dimensions = |d: &Datum| d.expect_array().map_or(0, |a| a.dimensions().len());
     let (keys, values): (Vec<_>, Vec<_>) = match a {
         [one] => {
             let all = list(one);
-            let lengths = one.as_array().map(|a| a.dimensions().to_vec()).unwrap_or_default();
+            let lengths = one.expect_array().map(|a| a.dimensions().to_vec()).unwrap_or_default();
             match lengths.as_slice() {
                 [] => return Ok(Vec::new()),
                 [only] if only.len % 2 == 1 => return Err(wrong("array must have even number of elements")),
@@ -330,7 +330,7 @@ pub(super) fn path_items(caller: Caller<'_>, a: &[Datum]) -> Result<Vec<Doc>> {
 
 fn reached(caller: Caller<'_>, a: &[Datum]) -> Result<Reached> {
     let Datum::Jsonb(document) = &a[0] else { panic!("a jsonb was expected") };
-    let mut path = Path::cached(a[1].as_str().unwrap_or_default())?;
+    let mut path = Path::cached(a[1].expect_str().unwrap_or_default())?;
     if matches!(caller, Caller::Earlier(_)) {
         path = path.before_version_6().into();
     }
@@ -393,14 +393,14 @@ fn pretty(a: &[Datum]) -> Datum {
 
 /// A jsonb of a `json`.
 fn from_json(a: &[Datum]) -> Result<Datum> {
-    Ok(Datum::Jsonb(Doc::parse(a[0].as_str().unwrap_or_default())?))
+    Ok(Datum::Jsonb(Doc::parse(a[0].expect_str().unwrap_or_default())?))
 }
 
 pub(super) const OPERATORS: &[FunctionDef] = &[
     def("@>", &[Jsonb, Jsonb], Bool, |_, a| Ok(Datum::Bool(contains(node(&a[0]), node(&a[1]))))),
     def("<@", &[Jsonb, Jsonb], Bool, |_, a| Ok(Datum::Bool(contains(node(&a[1]), node(&a[0]))))),
     def("?", &[Jsonb, Text], Bool, |_, a| {
-        Ok(Datum::Bool(has(node(&a[0]), a[1].as_str().unwrap_or_default())))
+        Ok(Datum::Bool(has(node(&a[0]), a[1].expect_str().unwrap_or_default())))
     }),
     def("?|", &[Jsonb, TextArray], Bool, |_, a| {
         Ok(Datum::Bool(texts(&a[1]).any(|key| has(node(&a[0]), key))))
@@ -409,8 +409,10 @@ pub(super) const OPERATORS: &[FunctionDef] = &[
         Ok(Datum::Bool(texts(&a[1]).all(|key| has(node(&a[0]), key))))
     }),
     def("||", &[Jsonb, Jsonb], Jsonb, |_, a| concatenated(a)),
-    def("-", &[Jsonb, Text], Jsonb, |_, a| without(node(&a[0]), &[a[1].as_str().unwrap_or_default()])),
-    def("-", &[Jsonb, Int4], Jsonb, |_, a| without_element(node(&a[0]), a[1].as_int().unwrap_or_default())),
+    def("-", &[Jsonb, Text], Jsonb, |_, a| without(node(&a[0]), &[a[1].expect_str().unwrap_or_default()])),
+    def("-", &[Jsonb, Int4], Jsonb, |_, a| {
+        without_element(node(&a[0]), a[1].expect_int().unwrap_or_default())
+    }),
     def("-", &[Jsonb, TextArray], Jsonb, |_, a| without(node(&a[0]), &texts(&a[1]).collect::<Vec<_>>())),
     def("#-", &[Jsonb, TextArray], Jsonb, |_, a| change(a, Change::Delete)),
     def("@?", &[Jsonb, JsonPath], Bool, |ctx, a| path_exists(Caller::Plain(ctx), a, true)),
@@ -466,7 +468,7 @@ pub(super) const FUNCTIONS: &[FunctionDef] = &[
     def("jsonb_concat", &[Jsonb, Jsonb], Jsonb, |_, a| concatenated(a)),
     def("jsonb_delete", &[Jsonb, Text], Jsonb, without_keys).variadic().on_null(),
     def("jsonb_delete", &[Jsonb, Int4], Jsonb, |_, a| {
-        without_element(node(&a[0]), a[1].as_int().unwrap_or_default())
+        without_element(node(&a[0]), a[1].expect_int().unwrap_or_default())
     }),
     def("jsonb_delete_path", &[Jsonb, TextArray], Jsonb, |_, a| change(a, Change::Delete)),
     def("jsonb_pretty", &[Jsonb], Text, |_, a| Ok(pretty(a))),

@@ -75,7 +75,7 @@ fn gcd(_: &EvalContext, a: &[Datum]) -> Result<Datum> {
 const FACTORIAL_MAX: i64 = 32_177;
 
 fn factorial(_: &EvalContext, a: &[Datum]) -> Result<Datum> {
-    let n = a[0].as_int().unwrap_or_default();
+    let n = a[0].expect_int().unwrap_or_default();
     if n < 0 {
         let message = "factorial of a negative number is undefined";
         return Err(SqlError::new(SqlState::NUMERIC_VALUE_OUT_OF_RANGE, message));

@@ -354,7 +354,7 @@ fn armor(ctx: &EvalContext, a: &[Datum]) -> Result<Datum> {
             return Err(SqlError::new(crate::SqlState::ARRAY_SUBSCRIPT_ERROR, "mismatched array dimensions"));
         }
         for (key, value) in keys.iter().zip(values) {
-            let (Some(key), Some(value)) = (key.as_str(), value.as_str()) else {
+            let (Some(key), Some(value)) = (key.expect_str(), value.expect_str()) else {
                 return Err(SqlError::new(
                     crate::SqlState::NULL_VALUE_NOT_ALLOWED,
                     "null value not allowed for a header",

@@ -12,7 +12,7 @@ fn is_in(_: &EvalContext, args: &[Datum]) -> Result<Datum> {
     let [modulus, remainder, key @ ..] = args else {
         return Err(SqlError::internal("a hash partition has a modulus and a remainder"));
     };
-    let number = |value: &Datum| value.as_int().and_then(|n| u64::try_from(n).ok());
+    let number = |value: &Datum| value.expect_int().and_then(|n| u64::try_from(n).ok());
     let (Some(modulus @ 1..), Some(remainder)) = (number(modulus), number(remainder)) else {
         return Err(SqlError::invalid_parameter(
             "modulus for hash partition must be an integer value greater than zero",

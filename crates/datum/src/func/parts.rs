@@ -28,7 +28,7 @@ const GAP_MAX: usize = 10_000_000;
 
 /// `point[0]`: a shape, and the number of one of its parts.
 pub static PART: FunctionDef = def("part_of_shape", &[], Ty::Any, |_, a| {
-    let number = a[1].as_int().unwrap_or(-1);
+    let number = a[1].expect_int().unwrap_or(-1);
     Ok(crate::plain::geometry::part(&a[0], number).unwrap_or(Datum::Null))
 });
 
@@ -58,7 +58,7 @@ fn null_subscript(what: &str) -> SqlError {
 
 /// Numbers out of an array; `None` where one is NULL.
 fn numbers(datum: &Datum) -> Option<Vec<i64>> {
-    datum.as_array().map_or(&[][..], |a| a.elements()).iter().map(Datum::as_int).collect()
+    datum.expect_array().map_or(&[][..], |a| a.elements()).iter().map(Datum::expect_int).collect()
 }
 
 /// Bounds by dimension.
@@ -77,7 +77,9 @@ fn places(dimensions: &[Dimension], ranges: &[(usize, usize)]) -> Vec<usize> {
 }
 
 fn slice(_: &EvalContext, args: &[Datum]) -> Result<Datum> {
-    let (Some(array), Some(bounds)) = (args[0].as_array(), numbers(&args[1])) else { return Ok(Datum::Null) };
+    let (Some(array), Some(bounds)) = (args[0].expect_array(), numbers(&args[1])) else {
+        return Ok(Datum::Null);
+    };
     let nothing = || Ok(Datum::Array(ArrayValue::new(array.element_type().clone(), Vec::new()).into()));
     let (dimensions, bounds) = (array.dimensions(), pairs(&bounds));
     if dimensions.len() < bounds.len() || dimensions.is_empty() {
@@ -170,21 +172,22 @@ fn one_dimension(element: &DataType, elements: Vec<Datum>, first: i64) -> Result
 
 /// The type of an array's elements, which the last argument has as that of an empty array.
 fn element_type(args: &[Datum]) -> DataType {
-    let like = args.last().and_then(Datum::as_array).expect("the last argument says what the elements are");
+    let like =
+        args.last().and_then(Datum::expect_array).expect("the last argument says what the elements are");
     like.element_type().clone()
 }
 
 fn element_assigned(_: &EvalContext, args: &[Datum]) -> Result<Datum> {
     let subscripts = numbers(&args[2]).ok_or_else(|| null_subscript("array"))?;
-    let array = with_element(args[0].as_array(), &element_type(args), &subscripts, args[1].clone())?;
+    let array = with_element(args[0].expect_array(), &element_type(args), &subscripts, args[1].clone())?;
     Ok(Datum::Array(array.into()))
 }
 
 /// The code of [`WITH_SLICE`].
 pub fn slice_assigned(_: &EvalContext, args: &[Datum]) -> Result<Datum> {
     let bounds = numbers(&args[2]).ok_or_else(|| null_subscript("array"))?;
-    let Some(source) = args[1].as_array() else { return Ok(args[0].clone()) };
-    let array = with_slice(args[0].as_array(), &element_type(args), &pairs(&bounds), source)?;
+    let Some(source) = args[1].expect_array() else { return Ok(args[0].clone()) };
+    let array = with_slice(args[0].expect_array(), &element_type(args), &pairs(&bounds), source)?;
     Ok(Datum::Array(array.into()))
 }
 
@@ -261,7 +264,7 @@ fn with_slice(
 }
 
 fn field_assigned(_: &EvalContext, args: &[Datum]) -> Result<Datum> {
-    let (Some(number), Some(count)) = (args[2].as_int(), args[3].as_int()) else {
+    let (Some(number), Some(count)) = (args[2].expect_int(), args[3].expect_int()) else {
         return Err(SqlError::internal("a field has a number"));
     };
     let mut fields = match &args[0] {
@@ -275,12 +278,12 @@ fn field_assigned(_: &EvalContext, args: &[Datum]) -> Result<Datum> {
 
 /// The code of [`WITH_MEMBER`].
 pub fn member_assigned(_: &EvalContext, args: &[Datum]) -> Result<Datum> {
-    let path = args[2].as_array().map_or(&[][..], |a| a.elements());
-    let path: Option<Vec<&str>> = path.iter().map(Datum::as_str).collect();
+    let path = args[2].expect_array().map_or(&[][..], |a| a.elements());
+    let path: Option<Vec<&str>> = path.iter().map(Datum::expect_str).collect();
     let path = path.ok_or_else(|| null_subscript("jsonb"))?;
     let new = if args[1].is_null() { Value::Null } else { Value::Node(Document::of(&args[1])) };
     let document = match &args[0] {
-        Datum::Null if args[3].as_bool() == Some(true) => {
+        Datum::Null if args[3].expect_bool() == Some(true) => {
             let at: i64 = path[0].parse().map_err(|_| not_a_number(0, path[0]))?;
             if at < 0 {
                 return Err(before_start(0, at));
@@ -372,7 +375,7 @@ mod tests {
 
     fn shown(array: &ArrayValue) -> (Vec<i32>, Vec<Option<i64>>) {
         let lowers = array.dimensions().iter().map(|d| d.lower).collect();
-        (lowers, array.elements().iter().map(Datum::as_int).collect())
+        (lowers, array.elements().iter().map(Datum::expect_int).collect())
     }
 
     #[test]

@@ -59,10 +59,10 @@ fn sort(_: &EvalContext, a: &[Datum]) -> Result<Datum> {
         let message = format!("could not identify a comparison function for type {}", of.element_type());
         return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message));
     }
-    let descending = a.get(1).and_then(Datum::as_bool).unwrap_or(false);
+    let descending = a.get(1).and_then(Datum::expect_bool).unwrap_or(false);
     // An item of several dimensions is never NULL, and a NULL within it is the greatest value.
     let nulls_first =
-        a.get(2).and_then(Datum::as_bool).filter(|_| of.dimensions().len() == 1).unwrap_or(descending);
+        a.get(2).and_then(Datum::expect_bool).filter(|_| of.dimensions().len() == 1).unwrap_or(descending);
     let compare = |(x, y): (&Datum, &Datum)| match (x.is_null(), y.is_null()) {
         (false, false) if descending => y.cmp(x),
         (false, false) => x.cmp(y),

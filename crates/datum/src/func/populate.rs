@@ -128,7 +128,7 @@ fn value<'a, D: Document<'a>>(ctx: &EvalContext, found: D, ty: &DataType, old: &
             Ok(text)
         }
         DataType::Jsonb => match found.datum() {
-            text @ Datum::Text(_) => Ok(Datum::Jsonb(Jsonb::parse(text.as_str().unwrap_or_default())?)),
+            text @ Datum::Text(_) => Ok(Datum::Jsonb(Jsonb::parse(text.expect_str().unwrap_or_default())?)),
             document => Ok(document),
         },
         DataType::Array(element) if kind != Kind::String => {

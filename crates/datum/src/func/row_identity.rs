@@ -26,7 +26,7 @@ fn version(_: &EvalContext, row: &[Datum]) -> Result<Datum> {
 
 /// `meridian_marked_version(version, mark)`: another number whenever the row has another update mark.
 fn marked_version(ctx: &EvalContext, args: &[Datum]) -> Result<Datum> {
-    let Some(mark) = args[1].as_int() else { return Ok(args[0].clone()) };
+    let Some(mark) = args[1].expect_int() else { return Ok(args[0].clone()) };
     if let Some(transaction) = Mark(mark).transaction().filter(|_| !args[0].is_null()) {
         return Ok(Datum::Int(transaction));
     }

@@ -16,7 +16,7 @@ pub static SAMPLE_AGAIN: FunctionDef = def("table_sample_repeatable", &[], Ty::B
 
 /// Checks the argument of `SYSTEM_ROWS`, and returns it.
 pub static SAMPLE_SIZE: FunctionDef = def("table_sample_size", &[], Ty::Int8, |_, a| {
-    let message = match a[0].as_int() {
+    let message = match a[0].expect_int() {
         Some(0..) => return Ok(a[0].clone()),
         Some(_) => "sample size must not be negative",
         None => "TABLESAMPLE parameter cannot be null",

@@ -123,7 +123,7 @@ fn options(_: &EvalContext, a: &[Datum]) -> Result<SetRows> {
         Some((name, value)) => vec![Datum::from(name), Datum::from(value)],
         None => vec![Datum::from(option), Datum::Null],
     };
-    Ok(super::access::array(&a[0]).elements().iter().filter_map(Datum::as_str).map(row).collect())
+    Ok(super::access::array(&a[0]).elements().iter().filter_map(Datum::expect_str).map(row).collect())
 }
 
 pub(crate) const fn def(

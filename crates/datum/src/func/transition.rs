@@ -85,12 +85,12 @@ const INCREMENT: ScalarFn = |_, a| plus(int(&a[0]), 1).map(Datum::Int);
 const DECREMENT: ScalarFn = |_, a| plus(int(&a[0]), -1).map(Datum::Int);
 
 /// A sum begins as NULL, and passes over NULL.
-const SUM: ScalarFn = |_, a| match (a[0].as_int(), a[1].as_int()) {
+const SUM: ScalarFn = |_, a| match (a[0].expect_int(), a[1].expect_int()) {
     (Some(sum), Some(value)) => plus(sum, value).map(Datum::Int),
     (sum, value) => Ok(sum.or(value).into()),
 };
 
-const WIDE_SUM: ScalarFn = |_, a| match (&a[0], a[1].as_int().map(Decimal::from)) {
+const WIDE_SUM: ScalarFn = |_, a| match (&a[0], a[1].expect_int().map(Decimal::from)) {
     (Datum::Numeric(sum), Some(value)) => sum.add(&value).map(Datum::Numeric),
     (_, Some(value)) => Ok(Datum::Numeric(value)),
     (sum, None) => Ok(sum.clone()),

@@ -56,7 +56,7 @@ pub(super) fn token(element: &Datum) -> Vec<u8> {
 }
 
 fn array(value: &Datum) -> &ArrayValue {
-    value.as_array().unwrap_or_else(|| panic!("an array was expected, found {value:?}"))
+    value.expect_array().unwrap_or_else(|| panic!("an array was expected, found {value:?}"))
 }
 
 fn tokens(value: &Datum, out: &mut Tokens) {

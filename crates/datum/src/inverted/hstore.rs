@@ -56,8 +56,8 @@ fn search(operator: &str, query: &Datum) -> Result<Search> {
         return Ok(Search::every(pairs.map(|(key, value)| Search::Token(pair(&key, value.as_deref())))));
     }
     let names: Vec<&str> = match query {
-        Datum::Array(array) => array.elements().iter().filter_map(Datum::as_str).collect(),
-        key => key.as_str().into_iter().collect(),
+        Datum::Array(array) => array.elements().iter().filter_map(Datum::expect_str).collect(),
+        key => key.expect_str().into_iter().collect(),
     };
     let present = names.into_iter().map(|name| Search::Token(key(name)));
     Ok(match operator {

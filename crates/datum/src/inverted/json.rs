@@ -164,20 +164,20 @@ impl Shape for Together {
 }
 
 fn by_path(operator: &str, query: &Datum, shape: &dyn Shape) -> Result<Search> {
-    let path: Path = query.as_str().unwrap_or_default().parse()?;
+    let path: Path = query.expect_str().unwrap_or_default().parse()?;
     Ok(if operator == "@?" { path.reaching(shape) } else { path.being_true(shape) })
 }
 
 fn search_document(operator: &str, query: &Datum) -> Result<Search> {
     let key = |key: &str| Search::Token(lettered(KEY, key.as_bytes()));
-    let keys = || query.as_array().into_iter().flat_map(|a| a.elements()).filter_map(Datum::as_str);
+    let keys = || query.expect_array().into_iter().flat_map(|a| a.elements()).filter_map(Datum::expect_str);
     Ok(match operator {
         "@>" => {
             let mut tokens = Vec::new();
             parts(root(query), true, &mut |token| tokens.push(Search::Token(token)));
             Search::every(tokens)
         }
-        "?" => key(query.as_str().unwrap_or_default()),
+        "?" => key(query.expect_str().unwrap_or_default()),
         "?|" => Search::any(keys().map(key)),
         "?&" => Search::every(keys().map(key)),
         _ => by_path(operator, query, &Apart)?,

@@ -27,9 +27,9 @@ pub(super) static BLOOM_TEXTS: Class = class(Method::Bloom, 16_283, "text_ops", 
 pub(super) static SPACED_TEXTS: Class = Class {
     family: (4_017, "text_ops"),
     operators: &["=", "^@"],
-    tokens: |value, out| out.push(value.as_str().unwrap_or_default().as_bytes()),
+    tokens: |value, out| out.push(value.expect_str().unwrap_or_default().as_bytes()),
     search: |operator, query| {
-        let text = query.as_str().unwrap_or_default();
+        let text = query.expect_str().unwrap_or_default();
         Ok(if operator == "=" { Search::token(text) } else { Search::Prefix(text.into()) })
     },
     ..class(Method::SpGist, 10_086, "text_ops", TEXT)

@@ -105,7 +105,7 @@ fn compare(
                 let value = value(&mut rng);
                 let holds = function.call(&EvalContext::default(), &[value.clone(), query.clone()]).unwrap();
                 let is_met = search.is_met_by(&tokens(class, &value));
-                let is_found = is_met || holds.as_bool() != Some(true);
+                let is_found = is_met || holds.expect_bool() != Some(true);
                 assert!(is_found, "{}: {value:?} {operator} {query:?}: {search:?}", class.name);
                 *(if is_met { &mut kept } else { &mut left_out }) += 1;
             }

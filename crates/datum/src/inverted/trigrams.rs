@@ -31,7 +31,7 @@ pub(super) static SIGNATURES: Class = Class {
 };
 
 fn text(value: &Datum) -> &str {
-    let written = citext::cases(value).map(|(_, written)| written).or_else(|| value.as_str());
+    let written = citext::cases(value).map(|(_, written)| written).or_else(|| value.expect_str());
     written.unwrap_or_else(|| panic!("a text was expected, found {value:?}"))
 }
 

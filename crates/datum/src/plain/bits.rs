@@ -121,7 +121,7 @@ fn receive(bytes: &[u8]) -> Result<Vec<u8>> {
 
 /// The lowest bits of a number; more than it has repeat its sign.
 fn of_int(value: &Datum, width: u32, length: i32) -> Datum {
-    let value = value.as_int().unwrap_or_default();
+    let value = value.expect_int().unwrap_or_default();
     let length = length.max(1) as u32;
     meridian_budget::reserve(length as usize);
     let bit = |at: u32| if at < width { value >> at & 1 } else { i64::from(value < 0) };
@@ -169,8 +169,8 @@ fn shifted(a: &[Datum], by: i64) -> Datum {
 /// Digits from a place that counts from 1, as in `substring`.
 fn part(a: &[Datum]) -> Result<Datum> {
     let all = digits(&a[0]);
-    let from = a[1].as_int().unwrap_or_default();
-    let end = match a.get(2).and_then(Datum::as_int) {
+    let from = a[1].expect_int().unwrap_or_default();
+    let end = match a.get(2).and_then(Datum::expect_int) {
         Some(length) if length < 0 => {
             let message = "negative substring length not allowed";
             return Err(SqlError::new(SqlState::SUBSTRING_ERROR, message));
@@ -185,8 +185,8 @@ fn part(a: &[Datum]) -> Result<Datum> {
 
 fn overlaid(a: &[Datum]) -> Result<Datum> {
     let (all, new) = (digits(&a[0]), digits(&a[1]));
-    let from = a[2].as_int().unwrap_or_default();
-    let length = a.get(3).and_then(Datum::as_int).unwrap_or(new.len() as i64);
+    let from = a[2].expect_int().unwrap_or_default();
+    let length = a.get(3).and_then(Datum::expect_int).unwrap_or(new.len() as i64);
     if from <= 0 {
         let message = "negative substring length not allowed";
         return Err(SqlError::new(SqlState::SUBSTRING_ERROR, message));
@@ -199,7 +199,7 @@ fn overlaid(a: &[Datum]) -> Result<Datum> {
 }
 
 fn bit_at(a: &[Datum]) -> Result<usize> {
-    let (length, at) = (digits(&a[0]).len(), a[1].as_int().unwrap_or_default());
+    let (length, at) = (digits(&a[0]).len(), a[1].expect_int().unwrap_or_default());
     usize::try_from(at).ok().filter(|at| *at < length).ok_or_else(|| {
         let message = format!("bit index {at} out of valid range (0..{})", length as i64 - 1);
         SqlError::new(SqlState::ARRAY_SUBSCRIPT_ERROR, message)
@@ -208,7 +208,7 @@ fn bit_at(a: &[Datum]) -> Result<usize> {
 
 fn with_bit(a: &[Datum]) -> Result<Datum> {
     let at = bit_at(a)?;
-    let bit = match a[2].as_int() {
+    let bit = match a[2].expect_int() {
         Some(bit @ (0 | 1)) => bit as u8,
         _ => return Err(SqlError::invalid_parameter("new bit must be 0 or 1")),
     };
@@ -242,8 +242,8 @@ pub(super) const OPERATORS: &[FunctionDef] = &[
     def("|", &[B, B], B, |_, a| joined(a, "OR", |x, y| x | y)),
     def("#", &[B, B], B, |_, a| joined(a, "XOR", |x, y| x ^ y)),
     def("~", &[B], B, |_, a| Ok(BIT.value(digits(&a[0]).iter().map(|d| d ^ 1).collect::<Vec<u8>>()))),
-    def("<<", &[B, Ty::Int4], B, |_, a| Ok(shifted(a, a[1].as_int().unwrap_or_default()))),
-    def(">>", &[B, Ty::Int4], B, |_, a| Ok(shifted(a, -a[1].as_int().unwrap_or_default()))),
+    def("<<", &[B, Ty::Int4], B, |_, a| Ok(shifted(a, a[1].expect_int().unwrap_or_default()))),
+    def(">>", &[B, Ty::Int4], B, |_, a| Ok(shifted(a, -a[1].expect_int().unwrap_or_default()))),
     def("||", &[V, V], V, |_, a| Ok(VARBIT.value([digits(&a[0]), digits(&a[1])].concat()))),
 ];
 

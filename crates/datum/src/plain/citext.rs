@@ -60,7 +60,7 @@ fn written(bytes: &[u8]) -> &str {
 fn text(datum: &Datum) -> &str {
     match datum {
         Datum::Plain(value) => written(value.bytes()),
-        other => other.as_str().expect("strict functions get no NULL"),
+        other => other.expect_str().expect("strict functions get no NULL"),
     }
 }
 
@@ -169,7 +169,7 @@ fn parts<'t>(text: &'t str, separator: &str) -> Vec<&'t str> {
 /// empty separator stands between all characters.
 fn part(a: &[Datum]) -> Result<Datum> {
     let (whole, separator) = (text(&a[0]), text(&a[1]));
-    let Ok(at) = usize::try_from(a[2].as_int().unwrap_or_default() - 1) else { return Ok(Datum::Null) };
+    let Ok(at) = usize::try_from(a[2].expect_int().unwrap_or_default() - 1) else { return Ok(Datum::Null) };
     let found = if separator.is_empty() && !whole.is_empty() {
         whole.split_inclusive(|_: char| true).nth(at)
     } else {
@@ -199,7 +199,7 @@ pub(super) const EARLIER: &[FunctionDef] = &[
 ];
 
 fn part_like_text(a: &[Datum]) -> Result<Datum> {
-    let number = a[2].as_int().unwrap_or_default();
+    let number = a[2].expect_int().unwrap_or_default();
     if number == 0 {
         return Err(crate::SqlError::invalid_parameter("field position must not be zero"));
     }

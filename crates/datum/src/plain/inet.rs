@@ -237,7 +237,7 @@ fn joined(a: &[Datum], name: &str, join: fn(u128, u128) -> u128) -> Result<Datum
 
 fn moved(value: &Datum, by: &Datum, sign: i128) -> Result<Datum> {
     let address = address(value);
-    let by = i128::from(by.as_int().unwrap_or_default()) * sign;
+    let by = i128::from(by.expect_int().unwrap_or_default()) * sign;
     let moved = address.value.checked_add_signed(by).filter(|value| *value <= address.all());
     let value =
         moved.ok_or_else(|| SqlError::new(SqlState::NUMERIC_VALUE_OUT_OF_RANGE, "result is out of range"))?;
@@ -261,13 +261,13 @@ fn distance(a: &[Datum]) -> Result<Datum> {
 
 fn with_length(a: &[Datum]) -> Result<Address> {
     let address = address(&a[0]);
-    let length = match a[1].as_int() {
+    let length = match a[1].expect_int() {
         Some(-1) => Some(address.width),
         Some(length) => u32::try_from(length).ok().filter(|length| *length <= address.width),
         None => None,
     };
     let length = length.ok_or_else(|| {
-        let wanted = a[1].as_int().unwrap_or_default();
+        let wanted = a[1].expect_int().unwrap_or_default();
         SqlError::invalid_parameter(format!("invalid mask length: {wanted}"))
     })?;
     Ok(Address { length, ..address })

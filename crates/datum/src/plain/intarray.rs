@@ -36,7 +36,7 @@ fn read(text: &str) -> Result<Vec<u8>> {
 fn list(value: &Datum) -> Result<Vec<i64>> {
     match value {
         Datum::Int(n) => Ok(vec![*n]),
-        array => Ok(present(array)?.iter().filter_map(Datum::as_int).collect()),
+        array => Ok(present(array)?.iter().filter_map(Datum::expect_int).collect()),
     }
 }
 
@@ -50,7 +50,7 @@ fn array(numbers: impl IntoIterator<Item = i64>) -> Result<Datum> {
 
 /// What is left of an array, with its lower bounds. If elements are gone, the first dimension has all others.
 fn shortened(value: &Datum, numbers: Vec<i64>) -> Result<Datum> {
-    let Some(whole) = value.as_array().filter(|_| !numbers.is_empty()) else { return array(numbers) };
+    let Some(whole) = value.expect_array().filter(|_| !numbers.is_empty()) else { return array(numbers) };
     if whole.len() == numbers.len() {
         return Ok(value.clone());
     }
@@ -66,14 +66,14 @@ fn without_repeats(a: &[Datum]) -> Result<Vec<i64>> {
 }
 
 fn without_element(a: &[Datum]) -> Result<Vec<i64>> {
-    Ok(list(&a[0])?.into_iter().filter(|n| Some(*n) != a[1].as_int()).collect())
+    Ok(list(&a[0])?.into_iter().filter(|n| Some(*n) != a[1].expect_int()).collect())
 }
 
 /// The elements in order, in the array's own dimensions.
 fn sorted(value: &Datum, descending: bool) -> Result<Datum> {
     let mut numbers = list(value)?;
     numbers.sort_unstable_by_key(|n| if descending { -n } else { *n });
-    let dimensions = value.as_array().map(|array| array.dimensions().to_vec()).unwrap_or_default();
+    let dimensions = value.expect_array().map(|array| array.dimensions().to_vec()).unwrap_or_default();
     let elements = numbers.into_iter().map(Datum::Int).collect();
     Ok(Datum::Array(Arc::new(ArrayValue::with_dimensions(DataType::Int4, dimensions, elements))))
 }
@@ -89,12 +89,12 @@ fn satisfies(value: &Datum, query: &Datum) -> Result<Datum> {
 
 const SUBARRAY: ScalarFn = |_, a| {
     let numbers = list(&a[0])?;
-    let (count, int) = (numbers.len() as i64, |at: usize| a.get(at).and_then(Datum::as_int).unwrap_or(0));
+    let (count, int) = (numbers.len() as i64, |at: usize| a.get(at).and_then(Datum::expect_int).unwrap_or(0));
     let start = if int(1) < 0 { count + int(1) } else { (int(1) - 1).max(0) };
     let end = if int(2) > 0 { start + int(2) } else { count + int(2) };
     array(numbers.into_iter().take(end.max(0) as usize).skip(start.max(0) as usize))
 };
-const COUNT: ScalarFn = |_, a| Ok(Datum::Int(a[0].as_array().map_or(0, ArrayValue::len) as i64));
+const COUNT: ScalarFn = |_, a| Ok(Datum::Int(a[0].expect_array().map_or(0, ArrayValue::len) as i64));
 const INDEX: ScalarFn =
     |_, a| Ok(Datum::Int(present(&a[0])?.iter().position(|n| *n == a[1]).map_or(0, |at| at as i64 + 1)));
 const PUSH: ScalarFn = |_, a| array([list(&a[0])?, list(&a[1])?].concat());
@@ -110,7 +110,7 @@ const fn own(name: &'static str, args: &'static [Ty], result: Ty, eval: ScalarFn
 pub(super) const FUNCTIONS: &[FunctionDef] = &[
     own("icount", &[A], Int4, COUNT),
     own("sort", &[A], A, |_, a| sorted(&a[0], false)),
-    own("sort", &[A, Text], A, |_, a| match a[1].as_str().map(str::to_ascii_lowercase).as_deref() {
+    own("sort", &[A, Text], A, |_, a| match a[1].expect_str().map(str::to_ascii_lowercase).as_deref() {
         Some("asc") => sorted(&a[0], false),
         Some("desc") => sorted(&a[0], true),
         _ => Err(SqlError::invalid_parameter("second parameter must be \"ASC\" or \"DESC\"")),
@@ -121,7 +121,7 @@ pub(super) const FUNCTIONS: &[FunctionDef] = &[
     own("idx", &[A, Int4], Int4, INDEX),
     own("subarray", &[A, Int4], A, SUBARRAY),
     own("subarray", &[A, Int4, Int4], A, SUBARRAY),
-    own("intset", &[Int4], A, |_, a| array(a[0].as_int())),
+    own("intset", &[Int4], A, |_, a| array(a[0].expect_int())),
     own("intarray_push_elem", &[A, Int4], A, PUSH),
     own("intarray_push_array", &[A, A], A, PUSH),
     own("intarray_del_elem", &[A, Int4], A, DELETE),

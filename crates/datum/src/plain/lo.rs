@@ -19,7 +19,7 @@ pub(super) static LO: PlainType = PlainType {
         ..super::xid::XID.info
     },
     read: |ctx, text| {
-        let oid = parse_text(ctx, text, &DataType::Oid)?.as_int().unwrap_or_default() as u32;
+        let oid = parse_text(ctx, text, &DataType::Oid)?.expect_int().unwrap_or_default() as u32;
         Ok(oid.to_be_bytes().to_vec())
     },
     ..super::xid::XID
@@ -32,7 +32,7 @@ fn to_oid(value: &Datum) -> Datum {
 }
 
 fn of_number(value: &Datum) -> Result<Datum> {
-    let oid = value.as_int().and_then(|n| u32::try_from(n).ok());
+    let oid = value.expect_int().and_then(|n| u32::try_from(n).ok());
     oid.map(|oid| LO.value(oid.to_be_bytes())).ok_or_else(|| SqlError::out_of_range("OID"))
 }
 

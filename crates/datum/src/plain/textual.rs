@@ -59,7 +59,7 @@ pub(crate) fn text_of(value: &Datum) -> &str {
 
 /// The elements of an array that must have no NULL.
 pub(super) fn present(array: &Datum) -> Result<&[Datum]> {
-    let elements = array.as_array().map_or(&[][..], |array| array.elements());
+    let elements = array.expect_array().map_or(&[][..], |array| array.elements());
     if elements.iter().any(Datum::is_null) {
         return Err(SqlError::new(crate::SqlState::NULL_VALUE_NOT_ALLOWED, "array must not contain nulls"));
     }

@@ -140,7 +140,7 @@ pub(crate) fn of_key(key: &[Datum], blocks: Blocks, digest: fn(&[Datum]) -> u128
 
 /// The `ctid` of a row of a table without a primary key.
 fn of_row_id(id: &Datum, blocks: Blocks) -> Datum {
-    let Some(id) = id.as_int() else { return Datum::Null };
+    let Some(id) = id.expect_int() else { return Datum::Null };
     let (block, offset) = blocks.of_row_id(id);
     TID.value(stored(block, offset))
 }
@@ -225,7 +225,7 @@ pub(super) const OPERATORS: &[FunctionDef] =
 const JOIN: ScalarFn = |_, parts| {
     let text = |part: &Datum| match part {
         Datum::Plain(tid) => write(tid.bytes()),
-        text => text.as_str().unwrap_or_default().to_owned(),
+        text => text.expect_str().unwrap_or_default().to_owned(),
     };
     Ok(Datum::text(parts.iter().map(text).collect::<String>()))
 };

@@ -152,14 +152,15 @@ pub fn tid_ends() -> [Datum; 2] {
 /// `meridian_ctid_span(shape, edge, low, low is inclusive, high)`. Span `n` has the edges `2n` and `2n + 1`.
 pub(super) const FUNCTIONS: &[FunctionDef] =
     &[def("meridian_ctid_span", &[Ty::Int4, Ty::Int4, T, Ty::Bool, T], Ty::Int8, |_, a| {
-        let number = |at: usize| a[at].as_int().and_then(|n| usize::try_from(n).ok());
+        let number = |at: usize| a[at].expect_int().and_then(|n| usize::try_from(n).ok());
         let shape = number(0).and_then(|shape| KeyShape::ALL.get(shape));
         let Some((shape, edge)) = shape.zip(number(1)).filter(|(shape, edge)| edge / 2 < shape.span_count())
         else {
             return Ok(Datum::Null);
         };
         let [low, high] = [2, 4].map(|at| tid::parts(plain(&a[at]).bytes()));
-        let (start, end) = shape.span(edge / 2, low, high, reaches_wide(low, a[3].as_bool() == Some(true)));
+        let (start, end) =
+            shape.span(edge / 2, low, high, reaches_wide(low, a[3].expect_bool() == Some(true)));
         Ok(Datum::Int(if edge % 2 == 0 { start } else { end }))
     })];
 

@@ -107,7 +107,7 @@ fn on_date(date: &Datum, time: &Datum) -> Result<Datum> {
 }
 
 fn named_zone(ctx: &EvalContext, a: &[Datum]) -> Result<Datum> {
-    let zone = zone_named(ctx, a[0].as_str().unwrap_or_default())?;
+    let zone = zone_named(ctx, a[0].expect_str().unwrap_or_default())?;
     Ok(in_zone(&a[1], zone.offset_at(ctx.now())))
 }
 
@@ -179,11 +179,11 @@ pub(super) const FUNCTIONS: &[FunctionDef] = &[
     }),
     def("extract", &[Ty::Text, Z], Ty::Numeric, |_, a| {
         let (us, offset) = of(&a[1]);
-        of_timetz(a[0].as_str().unwrap_or_default(), us, offset)
+        of_timetz(a[0].expect_str().unwrap_or_default(), us, offset)
     }),
     def("date_part", &[Ty::Text, Z], Ty::Float8, |_, a| {
         let (us, offset) = of(&a[1]);
-        Ok(match of_timetz(a[0].as_str().unwrap_or_default(), us, offset)? {
+        Ok(match of_timetz(a[0].expect_str().unwrap_or_default(), us, offset)? {
             Datum::Numeric(v) => Datum::Float8(v.to_f64()),
             other => other,
         })

@@ -225,7 +225,7 @@ pub(super) fn dense(value: &Datum) -> Result<Vec<f32>> {
 /// The function behind a cast: `(value, modifier, is_explicit)`.
 fn converted(ctx: &EvalContext, a: &[Datum], to: Ty) -> Result<Datum> {
     let Ty::Plain(to) = to else { return Err(SqlError::internal("vectors are of plain types")) };
-    let to = DataType::Plain(to.plain().with_modifier(a[1].as_int().unwrap_or(-1) as i32));
+    let to = DataType::Plain(to.plain().with_modifier(a[1].expect_int().unwrap_or(-1) as i32));
     // Casts from arrays of all numbers are the same.
     let from =
         if let Datum::Plain(vector) = &a[0] { vector.data_type() } else { DataType::array(DataType::Float8) };
@@ -336,7 +336,7 @@ fn without_underflow(product: Datum, a: &[Datum]) -> Result<Datum> {
 
 /// The numbers that `subvector(vector, start, count)` keeps.
 fn part(values: impl Iterator<Item = f32>, a: &[Datum]) -> Vec<f32> {
-    let (start, count) = (a[1].as_int().unwrap_or(1), a[2].as_int().unwrap_or(0));
+    let (start, count) = (a[1].expect_int().unwrap_or(1), a[2].expect_int().unwrap_or(0));
     values.zip(1..).filter(|(_, at)| (start..start + count).contains(at)).map(|(value, _)| value).collect()
 }
 
@@ -344,7 +344,7 @@ fn part(values: impl Iterator<Item = f32>, a: &[Datum]) -> Vec<f32> {
 fn state(array: &Datum) -> Result<(f64, Vec<f64>)> {
     let number = |element: &Datum| if let Datum::Float8(x) = element { Some(*x) } else { None };
     let all: Option<Vec<f64>> =
-        array.as_array().and_then(|array| array.elements().iter().map(number).collect());
+        array.expect_array().and_then(|array| array.elements().iter().map(number).collect());
     let parts = all.as_deref().and_then(<[f64]>::split_first);
     parts.map(|(count, sum)| (*count, sum.to_vec())).ok_or_else(|| data_error("expected state array"))
 }

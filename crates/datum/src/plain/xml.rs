@@ -29,7 +29,7 @@ fn to_string(ctx: &EvalContext, value: &Datum, to: &DataType) -> Result<Datum> {
 }
 
 fn of_string(ctx: &EvalContext, value: &Datum, _: i32) -> Result<Datum> {
-    XML.plain().read(ctx, value.as_str().unwrap_or_default())
+    XML.plain().read(ctx, value.expect_str().unwrap_or_default())
 }
 
 pub(super) const CASTS: &[Cast] = &[

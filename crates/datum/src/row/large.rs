@@ -281,7 +281,7 @@ pub(crate) fn octets(value: &Datum) -> usize {
     match (StandIn::of(value), value) {
         (Some(stand_in), _) => stand_in.reference.bytes(),
         (None, Datum::Bytea(bytes)) => bytes.len(),
-        (None, text) => text.as_str().map_or(0, str::len),
+        (None, text) => text.expect_str().map_or(0, str::len),
     }
 }
 

@@ -35,7 +35,7 @@ impl BuildOptions {
     }
 
     fn of(datum: &Datum) -> BuildOptions {
-        let bits = datum.as_int().unwrap_or_default();
+        let bits = datum.expect_int().unwrap_or_default();
         BuildOptions { skips_nulls: bits & 1 != 0, is_unique: bits & 2 != 0, is_binary: bits & 4 != 0 }
     }
 }
@@ -73,7 +73,7 @@ pub static DECODED: FunctionDef = def("convert_from", &[], Ty::Text, |_, args| m
 
 /// The inverse of [`DECODED`].
 pub static ENCODED: FunctionDef = def("convert_to", &[], Ty::Bytea, |_, args| {
-    Ok(Datum::bytea(args[0].as_str().unwrap_or_default().as_bytes()))
+    Ok(Datum::bytea(args[0].expect_str().unwrap_or_default().as_bytes()))
 });
 
 /// `IS JSON`, of the value, a [`JsonKind`], and whether keys must be unique.
@@ -98,7 +98,7 @@ fn duplicate_key(key: Option<&str>) -> SqlError {
 /// Refuses a key that comes twice among keys and values in turn. Members whose value is NULL count, too.
 pub(crate) fn check_distinct(members: &[Datum], is_binary: bool) -> Result<()> {
     let mut seen = HashSet::with_capacity(members.len() / 2);
-    for key in members.iter().step_by(2).filter_map(Datum::as_str) {
+    for key in members.iter().step_by(2).filter_map(Datum::expect_str) {
         meridian_budget::tick(16);
         if !seen.insert(key_text(key)) {
             return Err(duplicate_key(Some(&*key_text(key)).filter(|_| !is_binary)));
@@ -111,12 +111,12 @@ fn object(_: &EvalContext, args: &[Datum]) -> Result<Datum> {
     let (options, members) = (BuildOptions::of(&args[0]), &args[1..]);
     let mut parts = Vec::with_capacity(members.len() / 2);
     for (i, pair) in members.chunks_exact(2).enumerate() {
-        let key = pair[0].as_str().ok_or_else(|| match options.is_binary {
+        let key = pair[0].expect_str().ok_or_else(|| match options.is_binary {
             true => SqlError::invalid_parameter(format!("argument {}: key must not be null", 2 * i + 1)),
             false => null_key(),
         })?;
         if !(options.skips_nulls && pair[1].is_null()) {
-            parts.push(format!("{} : {}", key_text(key), pair[1].as_str().unwrap_or("null")));
+            parts.push(format!("{} : {}", key_text(key), pair[1].expect_str().unwrap_or("null")));
         }
     }
     if options.is_unique {
@@ -128,7 +128,7 @@ fn object(_: &EvalContext, args: &[Datum]) -> Result<Datum> {
 fn array(_: &EvalContext, args: &[Datum]) -> Result<Datum> {
     let skips_nulls = BuildOptions::of(&args[0]).skips_nulls;
     let kept = args[1..].iter().filter(|value| !(skips_nulls && value.is_null()));
-    let elements: Vec<&str> = kept.map(|value| value.as_str().unwrap_or("null")).collect();
+    let elements: Vec<&str> = kept.map(|value| value.expect_str().unwrap_or("null")).collect();
     Ok(Datum::from(format!("[{}]", elements.join(", "))))
 }
 
@@ -155,7 +155,7 @@ fn has_unique_keys(text: &str) -> Result<bool> {
 }
 
 fn with_unique_keys(_: &EvalContext, args: &[Datum]) -> Result<Datum> {
-    let text = args[0].as_str().unwrap_or_default();
+    let text = args[0].expect_str().unwrap_or_default();
     check_json(text)?;
     if has_unique_keys(text)? { Ok(args[0].clone()) } else { Err(duplicate_key(None)) }
 }
@@ -163,19 +163,19 @@ fn with_unique_keys(_: &EvalContext, args: &[Datum]) -> Result<Datum> {
 fn is_json(_: &EvalContext, args: &[Datum]) -> Result<Datum> {
     let of_text = |text: &str| {
         let is_valid = check_json(text).is_ok()
-            && (args[2].as_bool() != Some(true) || has_unique_keys(text).unwrap_or(false));
+            && (args[2].expect_bool() != Some(true) || has_unique_keys(text).unwrap_or(false));
         is_valid.then(|| Written::new(text).kind())
     };
     let kind = match &args[0] {
         Datum::Jsonb(document) => Some(document.root().kind()),
         Datum::Bytea(bytes) => of_text(client_text(bytes)?),
-        text => of_text(text.as_str().unwrap_or_default()),
+        text => of_text(text.expect_str().unwrap_or_default()),
     };
     let own = kind.map(|kind| match kind {
         Kind::Array => JsonKind::Array,
         Kind::Object => JsonKind::Object,
         _ => JsonKind::Scalar,
     });
-    let is_wanted = |kind: JsonKind| args[1].as_int() == Some(kind as i64);
+    let is_wanted = |kind: JsonKind| args[1].expect_int() == Some(kind as i64);
     Ok(Datum::Bool(own.is_some_and(|own| is_wanted(own) || is_wanted(JsonKind::Value))))
 }

@@ -121,11 +121,13 @@ pub fn path_needs_zone(text: &str, variables: &[(String, DataType)], function: P
 
 /// The variables of a path, from names and values in turn. A value is NULL, a `jsonb`, a date or a time.
 pub(super) fn variables(args: &[Datum]) -> Result<Vec<(&str, Item<'static>)>> {
-    args.chunks_exact(2).map(|pair| Ok((pair[0].as_str().unwrap_or_default(), Item::of(&pair[1])?))).collect()
+    args.chunks_exact(2)
+        .map(|pair| Ok((pair[0].expect_str().unwrap_or_default(), Item::of(&pair[1])?)))
+        .collect()
 }
 
 fn answer(ctx: &EvalContext, args: &[Datum], is_earlier: bool) -> Result<(Datum, Status)> {
-    let (Datum::Jsonb(document), Some(path)) = (&args[1], args[2].as_str()) else {
+    let (Datum::Jsonb(document), Some(path)) = (&args[1], args[2].expect_str()) else {
         return Ok((Datum::Null, Status::Found));
     };
     let mut path = Path::cached(path)?;
@@ -144,7 +146,7 @@ fn status(ctx: &EvalContext, args: &[Datum]) -> Result<Datum> {
 }
 
 fn unfit(message: &Datum) -> SqlError {
-    SqlError::new(SqlState::DATATYPE_MISMATCH, message.as_str().unwrap_or_default().to_owned())
+    SqlError::new(SqlState::DATATYPE_MISMATCH, message.expect_str().unwrap_or_default().to_owned())
 }
 
 fn behaviour(ctx: &EvalContext, args: &[Datum]) -> Result<Datum> {
@@ -201,7 +203,7 @@ impl PathQuery {
 
     pub(super) fn of(datum: &Datum) -> PathQuery {
         let Datum::Record(record) = datum else { panic!("the clauses of a query are a record") };
-        let options = record[0].as_int().unwrap_or_default() as usize;
+        let options = record[0].expect_int().unwrap_or_default() as usize;
         let flag = |at: usize| (options >> (4 + at)) & 1 != 0;
         PathQuery {
             function: [PathFunction::Exists, PathFunction::Value, PathFunction::Query][options & 3],

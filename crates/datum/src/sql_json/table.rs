@@ -60,7 +60,7 @@ fn fields(record: &Datum) -> &[Datum] {
 impl Level {
     /// `width` counts the fields of the levels that have been read.
     fn of(datum: &Datum, width: &mut usize) -> Result<Level> {
-        let path = |text: &Datum| Path::cached(text.as_str().unwrap_or_default());
+        let path = |text: &Datum| Path::cached(text.expect_str().unwrap_or_default());
         let (parts, first) = (fields(datum), *width);
         let mut columns = Vec::new();
         for column in fields(&parts[1]) {
@@ -123,7 +123,7 @@ fn rows(ctx: &EvalContext, args: &[Datum]) -> Result<Datum> {
     let mut scan = Scan {
         ctx,
         variables: variables(&args[3..])?,
-        raises_errors: args[1].as_bool() == Some(true),
+        raises_errors: args[1].expect_bool() == Some(true),
         row: vec![Datum::Null; width],
         rows: Vec::new(),
     };

@@ -106,7 +106,7 @@ fn value_text(ctx: &EvalContext, datum: &Datum, ty: &crate::DataType, escapes: b
 }
 
 fn element(_: &EvalContext, args: &[Datum]) -> Result<Datum> {
-    let (name, count) = (text(&args[0]), args[1].as_int().unwrap_or_default() as usize);
+    let (name, count) = (text(&args[0]), args[1].expect_int().unwrap_or_default() as usize);
     let (attributes, content) = args[2..].split_at(2 * count);
     let mut out = format!("<{name}");
     for pair in attributes.chunks_exact(2).filter(|pair| !pair[1].is_null()) {
@@ -141,7 +141,7 @@ fn row_fields(_: &EvalContext, args: &[Datum]) -> Result<Datum> {
     let mut out = String::new();
     for pair in args[1..].chunks_exact(2) {
         let name = text(&pair[0]);
-        match pair[1].as_str() {
+        match pair[1].expect_str() {
             Some(content) => out.extend(["  <", name, ">", content, "</", name, ">\n"]),
             None if flag(&args[0]) => out.extend(["  <", name, " xsi:nil=\"true\"/>\n"]),
             None => {}
@@ -189,7 +189,7 @@ fn root(_: &EvalContext, args: &[Datum]) -> Result<Datum> {
         "NO VALUE" => None,
         _ => own.standalone,
     };
-    Ok(value(&(Declaration { version: args[1].as_str(), encoding: None, standalone }.needed() + rest)))
+    Ok(value(&(Declaration { version: args[1].expect_str(), encoding: None, standalone }.needed() + rest)))
 }
 
 pub(super) fn comment(_: &EvalContext, args: &[Datum]) -> Result<Datum> {

@@ -65,11 +65,11 @@ fn value(text: &str) -> Datum {
 }
 
 fn text(datum: &Datum) -> &str {
-    datum.as_str().unwrap_or_default()
+    datum.expect_str().unwrap_or_default()
 }
 
 fn flag(datum: &Datum) -> bool {
-    datum.as_bool() == Some(true)
+    datum.expect_bool() == Some(true)
 }
 
 /// Refuses a text that is not well-formed.

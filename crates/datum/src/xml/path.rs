@@ -115,7 +115,7 @@ fn evaluate<'t>(
 
 /// The third argument of `xpath`.
 fn namespaces_of(array: Option<&Datum>) -> Result<Namespaces<'_>> {
-    let Some(array) = array.and_then(Datum::as_array).filter(|array| !array.is_empty()) else {
+    let Some(array) = array.and_then(Datum::expect_array).filter(|array| !array.is_empty()) else {
         return Ok(Vec::new());
     };
     if !matches!(array.dimensions(), [_, pair] if pair.len == 2) {
@@ -128,7 +128,7 @@ fn namespaces_of(array: Option<&Datum>) -> Result<Namespaces<'_>> {
 fn pairs<'n>(texts: &'n [Datum], if_null: &'static str) -> Result<Namespaces<'n>> {
     texts
         .chunks_exact(2)
-        .map(|pair| pair[0].as_str().zip(pair[1].as_str()).ok_or_else(|| null(if_null)))
+        .map(|pair| pair[0].expect_str().zip(pair[1].expect_str()).ok_or_else(|| null(if_null)))
         .collect()
 }
 
@@ -191,11 +191,11 @@ fn rows(ctx: &EvalContext, args: &[Datum]) -> Result<Datum> {
     let (paths, namespaces) = args[3..].split_at(fields.len());
     let tree = document(&args[1])?;
     let namespaces = pairs(namespaces, "namespace URI must not be null")?;
-    let of_rows = args[2].as_str().ok_or_else(|| null("row filter expression must not be null"))?;
+    let of_rows = args[2].expect_str().ok_or_else(|| null("row filter expression must not be null"))?;
     let of_rows = compiled(ctx, of_rows, "row path filter must not be empty string")?;
     let mut columns = Vec::with_capacity(fields.len());
     for (path, is_ordinal) in paths.iter().zip(ordinals.iter()) {
-        let path = path.as_str().ok_or_else(|| null("column filter expression must not be null"))?;
+        let path = path.expect_str().ok_or_else(|| null("column filter expression must not be null"))?;
         let path =
             (!flag(is_ordinal)).then(|| compiled(ctx, path, "column path filter must not be empty string"));
         columns.push(path.transpose()?);

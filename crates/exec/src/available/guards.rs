@@ -265,7 +265,7 @@ impl Guard {
                 let message = format!("{} needs {missing}, which the write lacks", of.name);
                 return Err(SqlError::new(SqlState::INSUFFICIENT_PRIVILEGE, message));
             }
-            if holds?.as_bool() != Some(true) {
+            if holds?.expect_bool() != Some(true) {
                 return Ok(false);
             }
         }

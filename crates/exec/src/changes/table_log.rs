@@ -225,7 +225,7 @@ impl TableLog {
         match &self.home {
             Home::Anywhere => None,
             Home::Region(region) => Some(region.as_str()),
-            Home::Column(ordinal) => row.and_then(|row| row[*ordinal].as_str()),
+            Home::Column(ordinal) => row.and_then(|row| row[*ordinal].expect_str()),
         }
     }
 
@@ -283,7 +283,7 @@ impl Route {
     fn passes(&self, row: &[Datum]) -> Result<bool> {
         let Some((condition, ordinals)) = &self.filter else { return Ok(true) };
         let shown: Vec<Datum> = ordinals.iter().map(|ordinal| row[*ordinal].clone()).collect();
-        Ok(Scope::of_row().datum(condition, Row::Values(&shown))?.as_bool() == Some(true))
+        Ok(Scope::of_row().datum(condition, Row::Values(&shown))?.expect_bool() == Some(true))
     }
 }
 

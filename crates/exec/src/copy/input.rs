@@ -470,7 +470,7 @@ fn push_field(statement: &Statement, column: &mut Column, ty: &DataType, field: 
             match text.parse::<i64>() {
                 Ok(n) if n <= limit && n >= -limit - 1 => v.push(Some(n)),
                 // Blanks around, or an error with its proper words.
-                _ => v.push(parse_text(&statement.eval, text, ty)?.as_int()),
+                _ => v.push(parse_text(&statement.eval, text, ty)?.expect_int()),
             }
         }
         (Column::Text(v), DataType::Text | DataType::Varchar(None)) => v.push(Some(text)),

@@ -195,7 +195,7 @@ impl Statement {
 
     /// `CatalogFunction::CursorValue`
     pub(crate) fn cursor_value(&self, args: &[Datum]) -> Result<Datum> {
-        let number = |at: usize| args[at].as_int().unwrap_or_default() as usize;
+        let number = |at: usize| args[at].expect_int().unwrap_or_default() as usize;
         let rows = self
             .cursor_rows
             .get()
@@ -205,7 +205,9 @@ impl Statement {
 
     /// `meridian_cursor_key(cursor, table, n)`
     pub(crate) fn cursor_key(&self, args: &[Datum]) -> Result<Datum> {
-        let (Some(name), Some(oid), Some(at)) = (args[0].as_str(), args[1].as_int(), args[2].as_int()) else {
+        let (Some(name), Some(oid), Some(at)) =
+            (args[0].expect_str(), args[1].expect_int(), args[2].expect_int())
+        else {
             return Ok(Datum::Null);
         };
         let id = TableId(oid as u32);

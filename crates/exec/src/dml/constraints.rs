@@ -66,7 +66,7 @@ impl<'a> Constraints<'a> {
                     Some(column) => column.get(at),
                     None => ctx.value(&check.condition, Row::Values(row)).await.map_err(|e| failed(at, e))?,
                 };
-                if result.as_bool() == Some(false) {
+                if result.expect_bool() == Some(false) {
                     let row = self.to_show(ctx.stmt, row).await.map_err(|e| (at, e))?;
                     let violation = if check.of_view { view_violation } else { check_violation };
                     return Err((at, violation(ctx.stmt, self.table, &check.name, &row)));

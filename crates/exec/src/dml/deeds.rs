@@ -104,7 +104,7 @@ impl StoredDeeds {
         stmt.checkpoint().await?;
         let Some(batch) = self.rows.get(stmt, at).await? else { return Ok(None) };
         let deed = |row: usize| {
-            let number = |column: usize| batch.get(column, row).as_int().map(|n| n as usize);
+            let number = |column: usize| batch.get(column, row).expect_int().map(|n| n as usize);
             let values =
                 |from: usize, to: usize| (from..to).map(|column| batch.get(column, row)).collect::<Vec<_>>();
             let (new, rest) = (HEAD + self.width, HEAD + 2 * self.width);

@@ -234,7 +234,7 @@ pub(super) async fn decide(
 /// For each row whether a condition is true.
 async fn truths(ctx: Ctx<'_>, condition: &Expr, rows: &Batch) -> Result<Vec<bool>> {
     let values = ops::project(ctx, std::slice::from_ref(condition), rows).await?;
-    Ok((0..values.len()).map(|row| values.column(0).get(row).as_bool() == Some(true)).collect())
+    Ok((0..values.len()).map(|row| values.column(0).get(row).expect_bool() == Some(true)).collect())
 }
 
 /// The changes that one write makes to rows of the input. `clause` is its index among the clauses of `plan`.

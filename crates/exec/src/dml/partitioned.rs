@@ -61,7 +61,7 @@ impl<'a> Parts<'a> {
 
     /// The partition where a row that was read lies.
     pub(super) fn home(&self, row: &[Datum]) -> Result<usize> {
-        let oid = row[self.routing.own_columns].as_int();
+        let oid = row[self.routing.own_columns].expect_int();
         let found = oid.and_then(|oid| self.routing.leaf_of(TableId(u32::try_from(oid).ok()?)));
         found.ok_or_else(|| SqlError::internal("a row was read from a partition that is none"))
     }

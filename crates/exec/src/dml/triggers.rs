@@ -409,7 +409,7 @@ impl Triggers {
         }
         check_rows("The condition of a trigger", [&planned.expr], std::slice::from_ref(&row))?;
         let value = stmt.ctx().value(&planned.expr, Row::Values(&row)).await?;
-        Ok(value.as_bool() == Some(true))
+        Ok(value.expect_bool() == Some(true))
     }
 }
 

@@ -430,7 +430,7 @@ async fn change(
 
 async fn is_true(target: &Target<'_>, condition: &Expr, row: Row<'_>) -> Result<bool> {
     let resolved = target.ctx.resolve_row([condition], row).await?;
-    Ok(target.ctx.scope_with(&resolved).datum(condition, row)?.as_bool() == Some(true))
+    Ok(target.ctx.scope_with(&resolved).datum(condition, row)?.expect_bool() == Some(true))
 }
 
 async fn check(target: &Target<'_>, checks: &[Check], row: &TableRow) -> Result<()> {

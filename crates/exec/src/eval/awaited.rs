@@ -150,7 +150,7 @@ fn walk<'f>(
             Expr::Case { branches, otherwise, .. } => {
                 for (when, value) in branches {
                     walk(ctx, when, row, rows, answers).await?;
-                    if ctx.scope_with(answers).datum(when, row)?.as_bool() == Some(true) {
+                    if ctx.scope_with(answers).datum(when, row)?.expect_bool() == Some(true) {
                         return walk(ctx, value, row, rows, answers).await;
                     }
                 }
@@ -169,7 +169,7 @@ fn walk<'f>(
                 let decisive = matches!(e, Expr::Or(_));
                 for arg in args {
                     walk(ctx, arg, row, rows, answers).await?;
-                    if ctx.scope_with(answers).datum(arg, row)?.as_bool() == Some(decisive) {
+                    if ctx.scope_with(answers).datum(arg, row)?.expect_bool() == Some(decisive) {
                         break;
                     }
                 }
@@ -239,7 +239,7 @@ async fn call(stmt: &Statement, function: CatalogFunction, args: &[Datum]) -> Re
     if function == F::Notify {
         crate::ops::standby::refuse_on_standby(&*stmt.kv, "NOTIFY")?;
         // It takes NULL for nothing said.
-        let text = |at: usize| args[at].as_str().unwrap_or_default();
+        let text = |at: usize| args[at].expect_str().unwrap_or_default();
         stmt.deferred.notify(text(0), text(1))?;
         return Ok(Datum::from(""));
     }
@@ -261,7 +261,7 @@ async fn call(stmt: &Statement, function: CatalogFunction, args: &[Datum]) -> Re
     if function.is_about_slots() {
         return slots::call(stmt, function, args).await;
     }
-    let of = || sequence(stmt, args[0].as_int().unwrap_or_default() as u32);
+    let of = || sequence(stmt, args[0].expect_int().unwrap_or_default() as u32);
     // The keys of new rows need only be unique, whatever others draw.
     let draws_keys =
         matches!(stmt.planned.tag, meridian_plan::CommandTag::Insert | meridian_plan::CommandTag::Copy);
@@ -285,8 +285,8 @@ async fn call(stmt: &Statement, function: CatalogFunction, args: &[Datum]) -> Re
         }
         F::SetValue => SequenceCall::Set {
             of: of()?,
-            value: args[1].as_int().unwrap_or_default(),
-            is_called: args.get(2).and_then(Datum::as_bool).unwrap_or(true),
+            value: args[1].expect_int().unwrap_or_default(),
+            is_called: args.get(2).and_then(Datum::expect_bool).unwrap_or(true),
         },
         F::SequenceLastValue => {
             let counter = stmt.shown_counter(of()?).await?;
@@ -303,7 +303,7 @@ async fn call(stmt: &Statement, function: CatalogFunction, args: &[Datum]) -> Re
         F::TriggerDepth => return Ok(Datum::Int((stmt.trigger_depth + stmt.action_depth).into())),
         F::NotificationQueueUsage => return stmt.session.queue_usage().await.map(Datum::Float8),
         F::ReceiptOutcome => {
-            let outcome = stmt.session.receipt_outcome(args[0].as_str().unwrap_or_default());
+            let outcome = stmt.session.receipt_outcome(args[0].expect_str().unwrap_or_default());
             return stmt.cancel.guard(outcome).await?.map(Datum::from);
         }
         F::RelationSize => return Box::pin(crate::table::relation_size(stmt, args)).await,
@@ -312,7 +312,7 @@ async fn call(stmt: &Statement, function: CatalogFunction, args: &[Datum]) -> Re
             return Ok(Datum::Int(identifier as i64));
         }
         F::DrawTransactionId => {
-            let drawn = stmt.session.draw_transaction_id(args[0].as_bool() == Some(true));
+            let drawn = stmt.session.draw_transaction_id(args[0].expect_bool() == Some(true));
             return stmt.cancel.guard(drawn).await?.map(|id| Datum::Bool(id.is_some()));
         }
         F::ExportSnapshot => return super::snapshots::export(stmt).await,
@@ -327,7 +327,7 @@ async fn call(stmt: &Statement, function: CatalogFunction, args: &[Datum]) -> Re
 
 /// Refuses a role that may not use a sequence of which only the running statement knows which it is.
 fn check_sequence(stmt: &Statement, function: CatalogFunction, oid: &Datum) -> Result<()> {
-    let Some(oid) = oid.as_int() else { return Ok(()) };
+    let Some(oid) = oid.expect_int() else { return Ok(()) };
     if stmt.catalog.is_elsewhere(oid as u32, stmt.session.database()) {
         return Err(no_relation(oid as u32));
     }

@@ -167,7 +167,7 @@ impl Computer<'_> {
     ) -> Result<Rows> {
         let count = |e: Option<&Expr>, state: SqlState, clause: &str| {
             let value =
-                e.map(|e| self.scope.scalar(e, Row::None)).transpose()?.and_then(|value| value.as_int());
+                e.map(|e| self.scope.scalar(e, Row::None)).transpose()?.and_then(|value| value.expect_int());
             value
                 .map(usize::try_from)
                 .transpose()

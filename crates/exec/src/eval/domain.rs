@@ -53,7 +53,9 @@ impl Scope<'_> {
         for (value, rules) in all {
             check_null(value, rules, self.stmt)?;
             for (check, condition) in &rules.checks {
-                if self.datum(condition, Row::Values(std::slice::from_ref(value)))?.as_bool() == Some(false) {
+                if self.datum(condition, Row::Values(std::slice::from_ref(value)))?.expect_bool()
+                    == Some(false)
+                {
                     return Err(violation(check, rules, self.stmt));
                 }
             }
@@ -69,7 +71,8 @@ pub(super) async fn check(ctx: Ctx<'_>, value: &Datum, rules: &DomainRules) -> R
     for (value, rules) in all {
         check_null(value, rules, Some(ctx.stmt))?;
         for (check, condition) in &rules.checks {
-            if ctx.value(condition, Row::Values(std::slice::from_ref(value))).await?.as_bool() == Some(false)
+            if ctx.value(condition, Row::Values(std::slice::from_ref(value))).await?.expect_bool()
+                == Some(false)
             {
                 return Err(violation(check, rules, Some(ctx.stmt)));
             }

@@ -78,7 +78,7 @@ impl<'e> Guards<'e> {
             // The evaluation itself reports an error.
             (Err(_), _) => true,
             (Ok(value), Passes::True) => matches!(value, Datum::Bool(true)),
-            (Ok(value), Passes::AllBut(decisive)) => value.as_bool() != Some(*decisive),
+            (Ok(value), Passes::AllBut(decisive)) => value.expect_bool() != Some(*decisive),
             (Ok(value), Passes::Null) => value.is_null(),
         })
     }

@@ -7,7 +7,7 @@ use meridian_introspection::CatalogFunction as F;
 /// that is not listed keeps a result from being cached.
 pub(super) fn of_call(function: F, args: &[Datum]) -> Option<Input<'_>> {
     match function {
-        F::CurrentSetting => args[0].as_str().map(Input::Setting),
+        F::CurrentSetting => args[0].expect_str().map(Input::Setting),
         F::Version
         | F::CurrentDatabase
         | F::CurrentSchema

@@ -202,7 +202,7 @@ impl Scope<'_> {
         let (mut args, mut result) = ([left, Datum::Null], Some(all));
         for element in elements {
             args[1] = element.clone();
-            match function.call(self.eval, &args)?.as_bool() {
+            match function.call(self.eval, &args)?.expect_bool() {
                 Some(b) if b != all => return Ok(Some(b)),
                 Some(_) => {}
                 None => result = None,

@@ -47,7 +47,7 @@ impl Scope<'_> {
             Op::Set(variable, value) => row[*variable] = self.scalar(value, Row::Values(row))?,
             Op::If(branches) => {
                 for (condition, ops) in branches {
-                    if self.scalar(condition, Row::Values(row))?.as_bool() == Some(true) {
+                    if self.scalar(condition, Row::Values(row))?.expect_bool() == Some(true) {
                         return self.run_ops(ops, row);
                     }
                 }
@@ -73,7 +73,7 @@ impl Scope<'_> {
             Op::Return(value) => return self.scalar(value, Row::Values(row)).map(Flow::Return),
             Op::Raise(state, message) => {
                 let message = self.scalar(message, Row::Values(row))?;
-                return Err(SqlError::new(*state, message.as_str().unwrap_or_default().to_owned()));
+                return Err(SqlError::new(*state, message.expect_str().unwrap_or_default().to_owned()));
             }
         }
         Ok(Flow::Next)

@@ -69,7 +69,7 @@ impl Scope<'_> {
     /// `true` if a row meets a condition. Unlike the value of AND, this is decided by the first part that is NULL.
     pub(crate) fn holds(&self, condition: &Expr, row: Row<'_>) -> Result<bool> {
         for part in condition.conjuncts() {
-            if self.datum(part, row)?.as_bool() != Some(true) {
+            if self.datum(part, row)?.expect_bool() != Some(true) {
                 return Ok(false);
             }
         }
@@ -148,13 +148,13 @@ impl Scope<'_> {
             Expr::And(args) => self.kleene(args, row, false),
             Expr::Or(args) => self.kleene(args, row, true),
             Expr::Not(input) => {
-                Ok(self.scalar(input, row)?.as_bool().map_or(Datum::Null, |b| Datum::Bool(!b)))
+                Ok(self.scalar(input, row)?.expect_bool().map_or(Datum::Null, |b| Datum::Bool(!b)))
             }
             Expr::IsNull { input, negated } => {
                 Ok(Datum::Bool(self.scalar(input, row)?.is_null() != *negated))
             }
             Expr::IsBool { input, value, negated } => {
-                let is = self.scalar(input, row)?.as_bool() == Some(*value);
+                let is = self.scalar(input, row)?.expect_bool() == Some(*value);
                 Ok(Datum::Bool(is != *negated))
             }
             Expr::IsDistinct { left, right, negated } => {
@@ -163,7 +163,7 @@ impl Scope<'_> {
             }
             Expr::Case { branches, otherwise, .. } => {
                 for (condition, value) in branches {
-                    if self.scalar(condition, row)?.as_bool() == Some(true) {
+                    if self.scalar(condition, row)?.expect_bool() == Some(true) {
                         return self.scalar(value, row);
                     }
                 }
@@ -178,7 +178,7 @@ impl Scope<'_> {
                 }
                 Ok(Datum::Null)
             }
-            Expr::NullIf { value, equal } => match self.scalar(equal, row)?.as_bool() {
+            Expr::NullIf { value, equal } => match self.scalar(equal, row)?.expect_bool() {
                 Some(true) => Ok(Datum::Null),
                 _ => self.scalar(value, row),
             },
@@ -202,7 +202,7 @@ impl Scope<'_> {
     fn kleene(&self, args: &[Expr], row: Row<'_>, decisive: bool) -> Result<Datum> {
         let mut unknown = false;
         for a in args {
-            match self.scalar(a, row)?.as_bool() {
+            match self.scalar(a, row)?.expect_bool() {
                 Some(b) if b == decisive => return Ok(Datum::Bool(decisive)),
                 Some(_) => {}
                 None => unknown = true,
@@ -249,12 +249,12 @@ impl Scope<'_> {
                 let array = self.scalar(array, row)?;
                 let mut at: SmallVec<[i64; 2]> = SmallVec::new();
                 for s in subscripts {
-                    match self.scalar(s, row)?.as_int() {
+                    match self.scalar(s, row)?.expect_int() {
                         Some(i) => at.push(i),
                         None => return Ok(Datum::Null),
                     }
                 }
-                Ok(array.as_array().and_then(|a| a.get(&at)).cloned().unwrap_or(Datum::Null))
+                Ok(array.expect_array().and_then(|a| a.get(&at)).cloned().unwrap_or(Datum::Null))
             }
             _ => Constructor::of(e).expect("only containers are evaluated here").value(self, row),
         }
@@ -287,7 +287,7 @@ pub(super) fn array_of(values: Vec<Datum>, ty: &DataType) -> Result<Datum> {
         return Ok(Datum::Array(Arc::new(ArrayValue::new(element, values))));
     }
     // Among empty arrays, NULL counts as one more.
-    if values.iter().all(|v| v.as_array().is_none_or(|a| a.elements().is_empty())) {
+    if values.iter().all(|v| v.expect_array().is_none_or(|a| a.elements().is_empty())) {
         return Ok(Datum::Array(Arc::new(ArrayValue::new(element, Vec::new()))));
     }
     let mismatch = || {

@@ -86,14 +86,14 @@ pub(super) fn call(
 
 /// Handles a row of an UPDATE of `pg_class`. The arguments are its oid, and pairs of columns and values.
 fn update_sizes(stmt: &Statement, args: &[Datum], types: &[DataType]) -> Result<()> {
-    let oid = args.first().and_then(Datum::as_int).unwrap_or_default() as u32;
+    let oid = args.first().and_then(Datum::expect_int).unwrap_or_default() as u32;
     let index = stmt.catalog.index_by_oid(oid).map(|(table, index)| (table, &index.name));
     let Some((table, name)) = index.or_else(|| stmt.catalog.table(TableId(oid)).map(|t| (t, &t.name))) else {
         let message = format!("cannot modify statistics for relation with OID {oid}");
         return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, message));
     };
     if let Some([column, _]) = args[1..].chunks(2).find(|pair| pair.iter().any(Datum::is_null)) {
-        let column = column.as_str().unwrap_or_default();
+        let column = column.expect_str().unwrap_or_default();
         let message = format!(
             "null value in column \"{column}\" of relation \"pg_class\" violates not-null constraint"
         );
@@ -137,7 +137,7 @@ impl<'a> Call<'a> {
                 .with_hint("Provide an even number of variadic arguments that can be divided into pairs."));
         }
         for at in (0..args.len()).step_by(2) {
-            let Some(name) = (types[at] == DataType::Text).then(|| args[at].as_str()).flatten() else {
+            let Some(name) = (types[at] == DataType::Text).then(|| args[at].expect_str()).flatten() else {
                 let fault = match args[at].is_null() {
                     true => "is null".to_owned(),
                     false => format!("has type {}, expected type text", types[at]),
@@ -178,8 +178,8 @@ impl<'a> Call<'a> {
     /// The table that the call is about, and perhaps its index. `None`, with a warning, where no statistics are kept.
     fn relation(&mut self) -> Result<Option<(TableRef, Option<IndexId>)>> {
         let stmt = self.stmt;
-        let schema = self.required("schemaname")?.as_str().unwrap_or_default();
-        let name = self.required("relname")?.as_str().unwrap_or_default();
+        let schema = self.required("schemaname")?.expect_str().unwrap_or_default();
+        let name = self.required("relname")?.expect_str().unwrap_or_default();
         let (catalog, who) = (&stmt.catalog, stmt.authority());
         who.check_schema(catalog, stmt.session.database(), schema)?;
         let database = catalog.database(stmt.session.database());
@@ -216,7 +216,8 @@ impl<'a> Call<'a> {
         if rows.take_if(|rows| *rows < -1.0).is_some() {
             self.complain("argument \"reltuples\" must not be less than -1.0".to_owned());
         }
-        let pages = |name| self.get(name).and_then(Datum::as_int).map(|n| n as i32).or(clears.then_some(0));
+        let pages =
+            |name| self.get(name).and_then(Datum::expect_int).map(|n| n as i32).or(clears.then_some(0));
         let size = StatedSize {
             oid: index.and_then(|id| table.index(id)).map_or(table.id.0, |index| index.oid),
             rows,
@@ -230,8 +231,8 @@ impl<'a> Call<'a> {
 
     fn column<'t>(&self, table: &'t TableRef) -> Result<&'t ColumnDesc> {
         let mut columns = table.columns.iter().filter(|column| !column.hidden);
-        let number = self.get("attnum").and_then(Datum::as_int);
-        let (found, written) = match (self.get("attname").and_then(Datum::as_str), number) {
+        let number = self.get("attnum").and_then(Datum::expect_int);
+        let (found, written) = match (self.get("attname").and_then(Datum::expect_str), number) {
             (Some(name), None) if SYSTEM_COLUMNS.contains(&name) => {
                 let message = format!("cannot modify statistics on system column \"{name}\"");
                 return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message));
@@ -261,7 +262,7 @@ impl<'a> Call<'a> {
         }
         let column = self.column(&table)?;
         // The rows of a partitioned table are those of its partitions. Other tables have statistics of their own rows alone.
-        if self.required("inherited")?.as_bool() != Some(table.partitioning.is_some()) {
+        if self.required("inherited")?.expect_bool() != Some(table.partitioning.is_some()) {
             if !clears {
                 self.warn(SqlError::unsupported("keeping statistics of an inheritance tree"));
             }
@@ -289,7 +290,7 @@ impl<'a> Call<'a> {
         let fraction = |name| self.get(name).and_then(number).map(f64::from);
         StatedColumn {
             null_fraction: fraction("null_frac"),
-            width: self.get("avg_width").and_then(Datum::as_int).map(|width| width as f64),
+            width: self.get("avg_width").and_then(Datum::expect_int).map(|width| width as f64),
             distinct: fraction("n_distinct"),
             common,
             bounds,
@@ -370,12 +371,12 @@ impl<'a> Call<'a> {
             cast(eval, text.clone(), &DataType::Unknown, ty, CastContext::Assignment)
         };
         let values = || -> Result<Vec<Datum>> {
-            if text.as_str().is_some_and(|text| text.len() > LIST_BYTES_MAX) {
+            if text.expect_str().is_some_and(|text| text.len() > LIST_BYTES_MAX) {
                 return Err(SqlError::invalid_parameter(format!("argument \"{name}\" is too long")));
             }
             // The values may be arrays themselves, so they are split as texts.
             let texts = read(text, &DataType::array(DataType::Text))?;
-            let texts = texts.as_array().map_or(&[][..], |array| array.elements());
+            let texts = texts.expect_array().map_or(&[][..], |array| array.elements());
             if texts.iter().any(Datum::is_null) {
                 return Err(SqlError::invalid_parameter(format!(
                     "\"{name}\" array must not contain null values"

@@ -588,7 +588,7 @@ impl Scope<'_> {
         }
         let mut unknown = false;
         for row in &rows.rows {
-            match self.datum(&c.condition, Row::Pair(left, row))?.as_bool() {
+            match self.datum(&c.condition, Row::Pair(left, row))?.expect_bool() {
                 Some(b) if b == any => return Ok(Datum::Bool(any)),
                 Some(_) => {}
                 None => unknown = true,

@@ -10,7 +10,7 @@ use crate::foreign_keys::with_context;
 
 /// The arguments are texts, and none is NULL.
 pub(super) async fn call(stmt: &Statement, function: CatalogFunction, args: &[Datum]) -> Result<Datum> {
-    let name = args.last().and_then(Datum::as_str).unwrap_or_default();
+    let name = args.last().and_then(Datum::expect_str).unwrap_or_default();
     let ty = with_context(stmt, |ctx| named_type(ctx, name));
     if function == CatalogFunction::ToRegtypemod {
         return match ty {
@@ -46,7 +46,7 @@ async fn refusal(stmt: &Statement, text: &Datum, ty: &DataType) -> Result<Option
     let value = match read {
         Ok(value) => value,
         Err(e) if is_about_input(&e, ty) && ty.is_oid_like() => {
-            let name = text.as_str().unwrap_or_default();
+            let name = text.expect_str().unwrap_or_default();
             return Ok(Some(meridian_introspection::in_version(e, name, ty, stmt.eval.postgres_version())));
         }
         Err(e) if is_about_input(&e, ty) => return Ok(Some(e)),

@@ -138,10 +138,10 @@ impl Values<'_> {
 
     fn bool_at(&self, row: usize) -> Option<bool> {
         match self {
-            Values::Constant(d) => d.as_bool(),
+            Values::Constant(d) => d.expect_bool(),
             Values::Column(c) => match c.as_ref() {
                 Column::Bool(v) => v.get(row),
-                other => other.get(row).as_bool(),
+                other => other.get(row).expect_bool(),
             },
         }
     }
@@ -268,7 +268,7 @@ impl Scope<'_> {
     fn true_rows(&self, condition: &Expr, view: View<'_>) -> Result<Vec<u32>> {
         Ok(match self.values(condition, view)? {
             Values::Column(c) => c.true_rows(),
-            Values::Constant(d) if d.as_bool() == Some(true) => (0..view.len() as u32).collect(),
+            Values::Constant(d) if d.expect_bool() == Some(true) => (0..view.len() as u32).collect(),
             Values::Constant(_) => Vec::new(),
         })
     }
@@ -348,7 +348,9 @@ impl Scope<'_> {
             }
             Expr::Case { .. } | Expr::Coalesce { .. } if is_constant(e) => self.without_kernel(e, view),
             Expr::Not(input) => Ok(match self.values(input, view)? {
-                Values::Constant(d) => Values::Constant(d.as_bool().map_or(Datum::Null, |b| Datum::Bool(!b))),
+                Values::Constant(d) => {
+                    Values::Constant(d.expect_bool().map_or(Datum::Null, |b| Datum::Bool(!b)))
+                }
                 Values::Column(c) => owned(negate(c.into_owned())),
             }),
             Expr::IsNull { input, negated } => Ok(match self.values(input, view)? {
@@ -373,7 +375,7 @@ impl Scope<'_> {
                 }
                 let mut out = Vector::with_capacity(len);
                 for row in 0..len {
-                    out.push(in_set(&v.get(row), set, *has_null, *negated).as_bool());
+                    out.push(in_set(&v.get(row), set, *has_null, *negated).expect_bool());
                 }
                 Ok(owned(Column::Bool(out)))
             }
@@ -467,7 +469,7 @@ impl Scope<'_> {
             }
         }
         for row in 0..len {
-            out.push(match array.get(row).as_array() {
+            out.push(match array.get(row).expect_array() {
                 Some(array) => self.search(function, all, left.get(row), array)?,
                 None => None,
             });
@@ -634,7 +636,7 @@ fn negate(column: Column) -> Column {
         other => {
             let mut out = Vector::with_capacity(other.len());
             for row in 0..other.len() {
-                out.push(other.get(row).as_bool().map(|b| !b));
+                out.push(other.get(row).expect_bool().map(|b| !b));
             }
             Column::Bool(out)
         }

@@ -84,7 +84,7 @@ impl Link {
 
     /// A row as one of the [`Children`] with this key.
     pub(super) fn children_of(&self, row: &[Datum], key: Vec<Datum>) -> Children {
-        let region = self.child().region_ordinal().and_then(|at| row[at].as_str());
+        let region = self.child().region_ordinal().and_then(|at| row[at].expect_str());
         Children { key, region: region.map(str::to_owned) }
     }
 
@@ -113,7 +113,7 @@ impl Link {
         let Some(flags) = self.flags.as_ref().filter(|flags| flags.hold) else { return Ok(regions) };
         let (mut asked, mut wanted) = (Vec::new(), Vec::new());
         for (at, key) in keys.iter().enumerate() {
-            let Some(region) = key.get(self.to().len()).and_then(Datum::as_str) else { continue };
+            let Some(region) = key.get(self.to().len()).and_then(Datum::expect_str) else { continue };
             let Some(bare) = self.bare_parent_key(stmt, Side::Parent, key)? else { continue };
             wanted.push(flags.unique.flag_key(&regional::in_region(&bare, region).map_err(corrupted)?)?);
             asked.push((at, region));

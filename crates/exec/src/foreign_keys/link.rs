@@ -224,7 +224,7 @@ impl Link {
             let value = match side {
                 // Older nodes would not find a padded child when they delete its parent.
                 Side::Child if self.ignores_blanks(at) && stmt.catalog.has(Gate::Sql6) => {
-                    let trimmed = value.as_str().map(|text| Datum::from(text.trim_end_matches(' ')));
+                    let trimmed = value.expect_str().map(|text| Datum::from(text.trim_end_matches(' ')));
                     translate(&stmt.eval, &trimmed?, from, to)
                 }
                 Side::Child => translate(&stmt.eval, value, from, to),
@@ -415,7 +415,7 @@ impl<'a> Finder<'a> {
     fn padded_spans(&self, stmt: &Statement, first: Vec<Datum>) -> Result<Vec<Span>> {
         let (mut last, at) = (first.clone(), first.len() - 1);
         // U+FFFF follows the blank in all collations.
-        last[at] = Datum::text(format!("{} \u{FFFF}", first[at].as_str().unwrap_or_default()));
+        last[at] = Datum::text(format!("{} \u{FFFF}", first[at].expect_str().unwrap_or_default()));
         let Some(index) = &self.regional else {
             return Ok(vec![self.span_of(&first).hull(&self.span_of(&last)).of_member(self.prefix.member())]);
         };

@@ -48,7 +48,7 @@ impl<'a> ChildScan<'a> {
     fn image(&self, values: &[Datum]) -> Key {
         let (key, mut image) = (self.link.key(), self.prefix.start());
         for (at, (column, value)) in key.columns.iter().zip(values).enumerate() {
-            let padded = if self.link.ignores_blanks(at) { value.as_str() } else { None };
+            let padded = if self.link.ignores_blanks(at) { value.expect_str() } else { None };
             let trimmed = padded.map(|text| Datum::from(text.trim_end_matches(' ')));
             let compared = trimmed.or_else(|| self.link.spelling(at, value));
             let value = compared.as_ref().unwrap_or(value);

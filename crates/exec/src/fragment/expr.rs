@@ -99,7 +99,7 @@ pub(super) fn encode(scope: Scope<'_>, e: &Expr) -> Option<wire::Expr> {
 
 /// `true` for a JSON path that may have `.time_tz()`, which uses the session's time zone even in an immutable function.
 fn may_show_zone(scope: Scope<'_>, e: &Expr) -> bool {
-    let lacks_it = |path: meridian_datum::Datum| !path.as_str().unwrap_or_default().contains(".time_tz(");
+    let lacks_it = |path: meridian_datum::Datum| !path.expect_str().unwrap_or_default().contains(".time_tz(");
     e.ty() == DataType::JsonPath
         && !(e.is_row_independent() && is_self_contained(e) && scope.datum(e, Row::None).is_ok_and(lacks_it))
 }

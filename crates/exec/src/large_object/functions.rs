@@ -74,7 +74,7 @@ async fn as_opened<T>(stmt: &Statement, open: Open, read: impl Future<Output = R
 }
 
 fn int(args: &[Datum], at: usize) -> i64 {
-    args.get(at).and_then(Datum::as_int).unwrap_or_default()
+    args.get(at).and_then(Datum::expect_int).unwrap_or_default()
 }
 
 /// The last argument, if it is a `bytea`.

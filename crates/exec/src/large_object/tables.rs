@@ -16,7 +16,7 @@ pub(super) const CLASS: i64 = 2613;
 
 /// Whether one of their rows may have one of these values in a column. Most lookups of comments thus need no read.
 pub(crate) fn may_have(table: &VirtualTable, column: usize, values: &[Datum]) -> bool {
-    table.columns[column].name != "classoid" || values.iter().any(|value| value.as_int() == Some(CLASS))
+    table.columns[column].name != "classoid" || values.iter().any(|value| value.expect_int() == Some(CLASS))
 }
 
 /// The rows that large objects add to a table.

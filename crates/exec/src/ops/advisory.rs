@@ -15,11 +15,11 @@ use crate::ops::PAGE_ROWS;
 
 /// Calls a function. A NULL among the arguments makes nothing happen, as in PostgreSQL.
 pub(crate) async fn call(stmt: &Statement, call: AdvisoryCall, args: &[Datum]) -> Result<Datum> {
-    let small = |v: &Datum| v.as_int().and_then(|v| i32::try_from(v).ok());
+    let small = |v: &Datum| v.expect_int().and_then(|v| i32::try_from(v).ok());
     let id = match args {
         [] => None,
         args if args.iter().any(Datum::is_null) => return Ok(Datum::Null),
-        [one] => one.as_int().map(AdvisoryId::One),
+        [one] => one.expect_int().map(AdvisoryId::One),
         [a, b, ..] => small(a).zip(small(b)).map(|(a, b)| AdvisoryId::Two(a, b)),
     };
     let key = match id {

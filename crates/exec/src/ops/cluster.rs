@@ -279,7 +279,7 @@ fn integer(d: &Datum, what: &str) -> Result<u64> {
 
 /// A table, or an index with its table, by its name as text, qualified or not.
 fn find_stored(stmt: &Statement, name: &Datum) -> Result<(TableRef, Option<IndexId>)> {
-    let Some(name) = name.as_str() else {
+    let Some(name) = name.expect_str() else {
         return Err(SqlError::invalid_parameter("a table's name is needed"));
     };
     let (schema, table) = match name.split_once('.') {
@@ -306,7 +306,7 @@ fn no_relation(name: &str) -> SqlError {
 fn find_table(stmt: &Statement, name: &Datum) -> Result<TableRef> {
     match find_stored(stmt, name)? {
         (table, None) => Ok(table),
-        _ => Err(no_relation(name.as_str().unwrap_or_default())),
+        _ => Err(no_relation(name.expect_str().unwrap_or_default())),
     }
 }
 

@@ -86,7 +86,7 @@ pub(super) async fn node_rows(
     args: &[Datum],
     types: &[DataType],
 ) -> Result<Vec<Vec<Datum>>> {
-    let Some(oid) = args[0].as_int().filter(|_| !args.iter().any(Datum::is_null)) else {
+    let Some(oid) = args[0].expect_int().filter(|_| !args.iter().any(Datum::is_null)) else {
         return Ok(Vec::new());
     };
     let table = stmt.catalog.table(TableId(oid as u32)).filter(|table| {

@@ -317,7 +317,7 @@ impl Operator for ProjectOp<'_> {
 /// The value of LIMIT; `None` is no limit.
 pub(super) async fn limit_value(ctx: Ctx<'_>, e: Option<&Expr>) -> Result<Option<u64>> {
     let Some(e) = e else { return Ok(None) };
-    let Some(n) = ctx.constant(e).await?.as_int() else { return Ok(None) };
+    let Some(n) = ctx.constant(e).await?.expect_int() else { return Ok(None) };
     u64::try_from(n)
         .map(Some)
         .map_err(|_| SqlError::new(SqlState::INVALID_ROW_COUNT_IN_LIMIT_CLAUSE, "LIMIT must not be negative"))
@@ -326,7 +326,7 @@ pub(super) async fn limit_value(ctx: Ctx<'_>, e: Option<&Expr>) -> Result<Option
 /// The value of OFFSET.
 pub(super) async fn offset_value(ctx: Ctx<'_>, e: Option<&Expr>) -> Result<u64> {
     let Some(e) = e else { return Ok(0) };
-    let n = ctx.constant(e).await?.as_int().unwrap_or(0);
+    let n = ctx.constant(e).await?.expect_int().unwrap_or(0);
     u64::try_from(n).map_err(|_| {
         SqlError::new(SqlState::INVALID_ROW_COUNT_IN_RESULT_OFFSET_CLAUSE, "OFFSET must not be negative")
     })

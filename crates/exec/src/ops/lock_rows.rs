@@ -63,7 +63,7 @@ impl<'a> LockRowsOp<'a> {
         let values = project(self.ctx, &mark.row, rows).await?;
         let columns = columns_of(&values);
         let key = |row| {
-            let table = columns[0].get(row).as_int().filter(|_| !columns[1].is_null(row));
+            let table = columns[0].get(row).expect_int().filter(|_| !columns[1].is_null(row));
             table.map(|table| self.writers[table as usize].key_of_row(&columns[1..], row)).transpose()
         };
         (0..rows.len()).map(key).collect()
@@ -146,7 +146,7 @@ impl<'a> LockRowsOp<'a> {
         let mut have = vec![true; rows.len()];
         for (at, entries) in self.entries.iter().enumerate() {
             let Some(entries) = entries else { continue };
-            let is_own = |row: &usize| tables.get(0, *row).as_int() == Some(at as i64);
+            let is_own = |row: &usize| tables.get(0, *row).expect_int() == Some(at as i64);
             let own = (0..rows.len()).filter(is_own).filter_map(|row| Some((row, keys[row].clone()?)));
             let (places, own): (Vec<usize>, Vec<Key>) = own.unzip();
             let locked = entries.lock_of_keys(self.ctx.stmt, &own, mark.locking.wait).await?;

@@ -34,7 +34,7 @@ impl Operator for OnceOp<'_> {
         Box::pin(async move {
             if let Some((input, condition)) = self.undecided.take() {
                 match self.ctx.constant(condition).await {
-                    Ok(value) if value.as_bool() == Some(true) => self.input = build(self.ctx, input)?,
+                    Ok(value) if value.expect_bool() == Some(true) => self.input = build(self.ctx, input)?,
                     Ok(_) => return Ok(None),
                     // A subquery may have met a conflict, or have had effects.
                     Err(error) if condition.has_subquery() => return Err(error),

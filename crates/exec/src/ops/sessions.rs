@@ -335,7 +335,7 @@ pub(super) fn table_of<'s>(stmt: &'s Statement, lock: &LockInfo) -> Option<(&'s 
 
 /// Calls a function on the session whose number is the first argument.
 pub(crate) async fn call(stmt: &Statement, function: CatalogFunction, args: &[Datum]) -> Result<Datum> {
-    let pid = args[0].as_int().and_then(|pid| i32::try_from(pid).ok()).unwrap_or_default();
+    let pid = args[0].expect_int().and_then(|pid| i32::try_from(pid).ok()).unwrap_or_default();
     let all = sessions(stmt).await?;
     // All sessions of jobs have the pid 0, which a caller may have got for a prepared transaction.
     let session = all.iter().find(|s| s.pid == pid && pid != 0);
@@ -354,7 +354,7 @@ pub(crate) async fn call(stmt: &Statement, function: CatalogFunction, args: &[Da
         CatalogFunction::CancelBackend => Signal::Cancel,
         _ => Signal::Terminate,
     };
-    let patience = match args.get(1).and_then(Datum::as_int) {
+    let patience = match args.get(1).and_then(Datum::expect_int) {
         Some(..0) => {
             return Err(SqlError::new(
                 SqlState::NUMERIC_VALUE_OUT_OF_RANGE,

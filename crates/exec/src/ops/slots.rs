@@ -58,29 +58,29 @@ pub(crate) async fn call(stmt: &Statement, function: CatalogFunction, args: &[Da
     if function == CatalogFunction::EmitMessage {
         let content = match &args[2] {
             Datum::Bytea(bytes) => bytes,
-            text => text.as_str().unwrap_or_default().as_bytes(),
+            text => text.expect_str().unwrap_or_default().as_bytes(),
         };
         let (is_transactional, prefix) =
-            (args[0].as_bool() == Some(true), args[1].as_str().unwrap_or_default());
+            (args[0].expect_bool() == Some(true), args[1].expect_str().unwrap_or_default());
         let place = Box::pin(stmt.emit_message(is_transactional, prefix, content)).await?;
         return lsn(stmt, Timestamp::from_nanos(place.0));
     }
     if function == CatalogFunction::AdvanceOrigin {
-        let (origin, to) = (args[0].as_str().unwrap_or_default(), place(stmt, &args[1])?);
+        let (origin, to) = (args[0].expect_str().unwrap_or_default(), place(stmt, &args[1])?);
         return super::subscriptions::advance_origin(stmt, origin, to.as_nanos()).await;
     }
     check_may_replicate(&stmt.authority())?;
-    let name = args[0].as_str().unwrap_or_default();
+    let name = args[0].expect_str().unwrap_or_default();
     let call = match function {
         CatalogFunction::CreateSlot => {
-            let is_said = |at: usize| args.get(at).and_then(Datum::as_bool) == Some(true);
+            let is_said = |at: usize| args.get(at).and_then(Datum::expect_bool) == Some(true);
             if is_said(3) {
                 return Err(SqlError::unsupported("a replication slot with two-phase decoding"));
             }
             if is_said(4) {
                 return Err(SqlError::unsupported("a replication slot with failover"));
             }
-            SlotCall::Create { plugin: args[1].as_str().unwrap_or_default(), is_temporary: is_said(2) }
+            SlotCall::Create { plugin: args[1].expect_str().unwrap_or_default(), is_temporary: is_said(2) }
         }
         CatalogFunction::DropSlot => SlotCall::Drop,
         CatalogFunction::AdvanceSlot => match place(stmt, &args[1])? {
@@ -106,9 +106,9 @@ pub(super) async fn changes(
     refuse_on_standby(&*stmt.kv, "logical replication")?;
     let null =
         |what: &str| SqlError::new(SqlState::NULL_VALUE_NOT_ALLOWED, format!("{what} must not be null"));
-    let slot = args[0].as_str().ok_or_else(|| null("slot name"))?.to_owned();
-    let texts = args[3].as_array().ok_or_else(|| null("options array"))?.elements();
-    let texts: Option<Vec<String>> = texts.iter().map(|text| text.as_str().map(str::to_owned)).collect();
+    let slot = args[0].expect_str().ok_or_else(|| null("slot name"))?.to_owned();
+    let texts = args[3].expect_array().ok_or_else(|| null("options array"))?.elements();
+    let texts: Option<Vec<String>> = texts.iter().map(|text| text.expect_str().map(str::to_owned)).collect();
     let texts = texts
         .ok_or_else(|| SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, "array must not contain nulls"))?;
     if !texts.len().is_multiple_of(2) {
@@ -122,7 +122,7 @@ pub(super) async fn changes(
         slot,
         // As in PostgreSQL, zero sets no limit.
         up_to: up_to.filter(|place| place.0 > 0),
-        count: args[2].as_int().filter(|count| *count != 0).map(|count| count.max(0) as usize),
+        count: args[2].expect_int().filter(|count| *count != 0).map(|count| count.max(0) as usize),
         options: texts.chunks_exact(2).map(|pair| (pair[0].clone(), pair[1].clone())).collect(),
         consumes,
         is_binary,

@@ -126,7 +126,7 @@ impl Series {
 }
 
 fn elements(array: &Datum) -> &[Datum] {
-    array.as_array().map_or(&[], |a| a.elements())
+    array.expect_array().map_or(&[], |a| a.elements())
 }
 
 fn unnest(arrays: &[Datum]) -> Rows {
@@ -164,7 +164,7 @@ fn check_fields(values: &meridian_datum::RecordValue, columns: &[DataType]) -> R
 }
 
 fn subscripts(array: &Datum, dimension: Option<i64>) -> Vec<Vec<Datum>> {
-    let (Some(array), Some(dimension)) = (array.as_array(), dimension) else { return Vec::new() };
+    let (Some(array), Some(dimension)) = (array.expect_array(), dimension) else { return Vec::new() };
     let Some(d) = usize::try_from(dimension - 1).ok().and_then(|i| array.dimensions().get(i)) else {
         return Vec::new();
     };
@@ -181,7 +181,7 @@ fn computed(eval: &EvalContext, function: &SetFunction, args: &[Datum], types: &
                 None => Rows::List(Vec::new().into_iter()),
             });
         }
-        SetFunction::GenerateSubscripts => subscripts(&args[0], args[1].as_int()),
+        SetFunction::GenerateSubscripts => subscripts(&args[0], args[1].expect_int()),
         SetFunction::Unnest => return Ok(unnest(args)),
         SetFunction::UnnestCall(function) => {
             let array = eval.interruptible(|| function.call(eval, args))?;
@@ -196,7 +196,7 @@ fn computed(eval: &EvalContext, function: &SetFunction, args: &[Datum], types: &
             let is_untyped = matches!(types, [_, DataType::Bool]);
             let rows = args[..args.len() - usize::from(is_untyped)].iter().flat_map(|rows| match rows {
                 Datum::Record(_) => std::slice::from_ref(rows),
-                rows => rows.as_array().map_or(&[][..], |rows| rows.elements()),
+                rows => rows.expect_array().map_or(&[][..], |rows| rows.elements()),
             });
             let values = |row: &Datum| match row {
                 Datum::Record(values) if is_untyped => {
@@ -277,8 +277,8 @@ impl<'a> TableFunctionOp<'a> {
             SetFunction::Counter(id) => vec![sequences::row(self.ctx.stmt, *id).await?],
             SetFunction::AccessItems => {
                 let roles = self.ctx.stmt.catalog.roles();
-                let items = args.iter().filter_map(Datum::as_array).flat_map(|list| list.elements());
-                let entries = items.filter_map(Datum::as_str).flat_map(|item| explode(item, roles));
+                let items = args.iter().filter_map(Datum::expect_array).flat_map(|list| list.elements());
+                let entries = items.filter_map(Datum::expect_str).flat_map(|item| explode(item, roles));
                 let row = |(by, to, privilege, is_option): (RoleId, RoleId, &str, bool)| {
                     vec![
                         Datum::Int(i64::from(by.0)),

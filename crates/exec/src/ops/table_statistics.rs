@@ -54,7 +54,7 @@ pub(super) async fn rows(stmt: &Statement) -> Result<Vec<Vec<Datum>>> {
         let Some(schema) = catalog.schema_by_id(table.schema) else { continue };
         let Some(database) = catalog.database_by_id(schema.database) else { continue };
         let counted = |column: &str| sums.of_table(stmt, table.id.0, column);
-        let live = counted("n_live_tup").and_then(|rows| rows.as_int()).unwrap_or_default();
+        let live = counted("n_live_tup").and_then(|rows| rows.expect_int()).unwrap_or_default();
         let (row_bytes, entry_bytes) = meridian_introspection::bytes_per_row(table, catalog);
         let own = shards_of(table, catalog, &shards);
         let holders: BTreeSet<_> = own.values().flat_map(|shard| shard.replicas.iter().copied()).collect();

@@ -131,7 +131,7 @@ impl<'a> VirtualScanOp<'a> {
             Expr::InSet { input, set, negated: false, .. } => (input.unchanged_column()?, set.to_vec()),
             Expr::AnyAll { all: false, function, left, array } if function.def.name == "=" => (
                 left.unchanged_column()?,
-                self.value(array).await?.as_array().map_or_else(Vec::new, |a| a.elements().to_vec()),
+                self.value(array).await?.expect_array().map_or_else(Vec::new, |a| a.elements().to_vec()),
             ),
             Expr::Call { function, args } if args.iter().all(Expr::is_oid_or_name) => {
                 match (function.def.name, args.as_slice()) {
@@ -140,7 +140,7 @@ impl<'a> VirtualScanOp<'a> {
                         (column.unchanged_column()?, vec![self.value(value).await?])
                     }
                     (operator @ ("~" | "~~"), [column, pattern]) => {
-                        let name = literal(operator, self.value(pattern).await?.as_str()?)?;
+                        let name = literal(operator, self.value(pattern).await?.expect_str()?)?;
                         (column.unchanged_column()?, vec![Datum::from(name)])
                     }
                     _ => return None,

@@ -176,7 +176,7 @@ async fn offsets(ctx: Ctx<'_>, plan: &WindowFrame) -> Result<[usize; 2]> {
             check_distance(&value, which)?;
             continue;
         }
-        let count = value.as_int().ok_or_else(|| null_offset(which))?;
+        let count = value.expect_int().ok_or_else(|| null_offset(which))?;
         *offset = usize::try_from(count).map_err(|_| {
             let message = format!("frame {which} offset must not be negative");
             SqlError::new(SqlState::INVALID_PRECEDING_OR_FOLLOWING_SIZE, message)
@@ -452,7 +452,7 @@ async fn arguments(
 }
 
 fn positive(d: Datum, function: &str) -> Result<Option<i64>> {
-    match d.as_int() {
+    match d.expect_int() {
         Some(n) if n <= 0 => Err(SqlError::new(
             if function == "ntile" {
                 SqlState::INVALID_ARGUMENT_FOR_NTILE
@@ -524,7 +524,7 @@ fn value(f: &WindowFunction, args: &[Column], p: &Partition, row: usize, frame: 
         | WindowFunction::PercentRank
         | WindowFunction::CumeDist => of_place(f, None, &p.place(row))?,
         WindowFunction::Lag | WindowFunction::Lead => {
-            let Some(offset) = args[1].get(row).as_int() else { return Ok(Datum::Null) };
+            let Some(offset) = args[1].get(row).expect_int() else { return Ok(Datum::Null) };
             let offset = if matches!(f, WindowFunction::Lag) { offset.checked_neg() } else { Some(offset) };
             let target =
                 offset.and_then(|o| (row as i64).checked_add(o)).and_then(|t| usize::try_from(t).ok());

@@ -146,7 +146,7 @@ impl Run<'_, '_> {
     }
 
     fn append_text(&mut self, place: Place, more: &Datum) -> Result<()> {
-        let (Some(text), Some(more)) = (self.frame.text_mut(place.slot), more.as_str()) else {
+        let (Some(text), Some(more)) = (self.frame.text_mut(place.slot), more.expect_str()) else {
             return self.frame.set(place, Datum::Null);
         };
         let len = text.len() + more.len();
@@ -164,7 +164,10 @@ impl Run<'_, '_> {
     fn append_elements(&mut self, assignment: &Assignment, whole: &Value, value: Datum) -> Result<()> {
         let more = match assignment.change {
             Change::Element => Some(std::slice::from_ref(&value)),
-            _ => value.as_array().filter(|array| array.dimensions().len() <= 1).map(|array| array.elements()),
+            _ => value
+                .expect_array()
+                .filter(|array| array.dimensions().len() <= 1)
+                .map(|array| array.elements()),
         };
         let eval = &self.host.statement().eval;
         if let Some(more) = more

@@ -44,7 +44,7 @@ pub struct LinkAnswer {
 
 /// The text of an argument, if it is one.
 pub(super) fn text_in(argument: &Datum) -> Option<&str> {
-    if matches!(argument, Datum::Text(_)) { argument.as_str() } else { None }
+    if matches!(argument, Datum::Text(_)) { argument.expect_str() } else { None }
 }
 
 pub(super) fn wrong_arguments() -> SqlError {

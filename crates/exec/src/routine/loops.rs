@@ -112,7 +112,7 @@ impl<'h, 'b> Run<'h, 'b> {
             let message = format!("FOREACH expression must yield an array, not type {ty}");
             return Err(SqlError::new(SqlState::DATATYPE_MISMATCH, message));
         };
-        let Some(array) = value.as_array() else {
+        let Some(array) = value.expect_array() else {
             let message = "FOREACH expression must not be null";
             return Err(SqlError::new(SqlState::NULL_VALUE_NOT_ALLOWED, message));
         };

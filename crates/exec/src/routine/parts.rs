@@ -169,7 +169,7 @@ impl Run<'_, '_> {
 
     fn with_element(&self, array: &Datum, element: &DataType, at: &[i64], value: Datum) -> Result<Datum> {
         let eval = &self.host.statement().eval;
-        let changed = eval.interruptible(|| parts::with_element(array.as_array(), element, at, value))?;
+        let changed = eval.interruptible(|| parts::with_element(array.expect_array(), element, at, value))?;
         Ok(Datum::Array(Arc::new(changed)))
     }
 
@@ -229,5 +229,5 @@ impl Run<'_, '_> {
 
 /// An element of an array; NULL where it has none.
 fn element_at(array: &Datum, at: &[i64]) -> Datum {
-    array.as_array().and_then(|array| array.get(at)).cloned().unwrap_or_default()
+    array.expect_array().and_then(|array| array.get(at)).cloned().unwrap_or_default()
 }

@@ -376,12 +376,12 @@ impl<'h, 'b> Run<'h, 'b> {
             return Ok(matches!(self.at_once(value)?, Datum::Bool(true)));
         }
         let (value, ty) = self.value(sql).await?;
-        Ok(self.convert(value, &ty, &DataType::Bool).await?.as_bool() == Some(true))
+        Ok(self.convert(value, &ty, &DataType::Bool).await?.expect_bool() == Some(true))
     }
 
     pub(super) async fn integer(&mut self, sql: &Sql) -> Result<Option<i64>> {
         let (value, ty) = self.value(sql).await?;
-        Ok(self.convert(value, &ty, &DataType::Int4).await?.as_int())
+        Ok(self.convert(value, &ty, &DataType::Int4).await?.expect_int())
     }
 
     pub(super) fn text_of(&self, value: &Datum, ty: &DataType) -> String {

@@ -226,7 +226,7 @@ impl<'b> Run<'_, 'b> {
         for (at, value) in places(table, region).zip(values) {
             if Some(at) == region
                 && value != row[at]
-                && let Some(name) = value.as_str()
+                && let Some(name) = value.expect_str()
             {
                 self.host.statement().catalog.check_region_of(table, name)?;
             }

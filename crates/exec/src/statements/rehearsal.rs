@@ -49,7 +49,7 @@ pub(crate) async fn broken_rows(stmt: &Statement, database: Option<&Datum>) -> R
     let name = match database {
         None => stmt.session.database(),
         Some(name) => {
-            name.as_str().ok_or_else(|| SqlError::invalid_parameter("a database's name is needed"))?
+            name.expect_str().ok_or_else(|| SqlError::invalid_parameter("a database's name is needed"))?
         }
     };
     let Some(database) = stmt.catalog.database(name) else {

@@ -53,7 +53,7 @@ impl<'a> Narrowing<'a> {
     pub(crate) fn regions(&self, values: &[Datum], named: &[(usize, Datum)]) -> Result<Vec<&'a str>> {
         let mut regions = self.index.regions(&self.homes, values, &[&self.named[..], named].concat())?;
         if let Some(listed) = &self.listed {
-            regions.retain(|region| listed.iter().any(|value| value.as_str() == Some(*region)));
+            regions.retain(|region| listed.iter().any(|value| value.expect_str() == Some(*region)));
         }
         Ok(regions)
     }

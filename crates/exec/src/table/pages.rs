@@ -25,10 +25,10 @@ pub(crate) async fn relation_size(stmt: &Statement, args: &[Datum]) -> Result<Da
         session,
         str::to_owned,
     )?;
-    let is_main = args.get(1).is_none_or(|fork| fork.as_str() == Some("main"));
-    let table = args[0].as_int().and_then(|oid| catalog.table(TableId(oid as u32)));
+    let is_main = args.get(1).is_none_or(|fork| fork.expect_str() == Some("main"));
+    let table = args[0].expect_int().and_then(|oid| catalog.table(TableId(oid as u32)));
     let (Some(bytes), Some(table)) =
-        (estimate.as_int(), table.filter(|t| is_main && t.partitioning.is_none()))
+        (estimate.expect_int(), table.filter(|t| is_main && t.partitioning.is_none()))
     else {
         return Ok(estimate);
     };
@@ -72,7 +72,7 @@ async fn pages(stmt: &Statement, txn: &dyn KvTxn, table: &TableDesc) -> Result<u
     for key in try_join_all(probes).await?.into_iter().flatten() {
         let mut columns = KeyReader::new(prefix.behind_bucket(key.as_bytes())?);
         let first = read_datum(&mut columns, &types[0], direction)?;
-        pages = pages.max(first.as_int().map_or(0, |key| shape.pages_for(key)));
+        pages = pages.max(first.expect_int().map_or(0, |key| shape.pages_for(key)));
     }
     Ok(pages)
 }

@@ -123,8 +123,8 @@ impl Builder<'_> {
             if is_alone {
                 break;
             }
-            product =
-                product.saturating_mul(self.ctx.constant(e).await?.as_array().map_or(0, |array| array.len()));
+            product = product
+                .saturating_mul(self.ctx.constant(e).await?.expect_array().map_or(0, |array| array.len()));
             if is_multiplied && COMBINATIONS_MAX.is_exceeded_by(product) {
                 return Ok(Some(&columns[..at]));
             }
@@ -162,7 +162,7 @@ impl Builder<'_> {
                 }
                 SpanKey::AnyOf(e) => {
                     let array = self.ctx.constant(e).await?;
-                    let Some(array) = array.as_array() else { return Ok(Vec::new()) };
+                    let Some(array) = array.expect_array() else { return Ok(Vec::new()) };
                     let mut next = Vec::with_capacity(keys.len() * array.len());
                     for value in array.elements().iter().filter(|v| !v.is_null()) {
                         for key in &keys {
@@ -198,7 +198,7 @@ impl Builder<'_> {
                 }
                 SpanKey::AnyOf(e) => {
                     let array = self.ctx.constant(e).await?;
-                    array.as_array().map(|array| array.elements().to_vec()).unwrap_or_default()
+                    array.expect_array().map(|array| array.elements().to_vec()).unwrap_or_default()
                 }
             };
             let with =
@@ -298,7 +298,7 @@ impl Builder<'_> {
         Ok(match b {
             SpanBound::Unbounded => Some(Bound::Open { nulls: true }),
             SpanBound::NotNull => Some(Bound::Open { nulls: false }),
-            SpanBound::Prefix(e) => self.ctx.constant(e).await?.as_str().map(|prefix| {
+            SpanBound::Prefix(e) => self.ctx.constant(e).await?.expect_str().map(|prefix| {
                 let after = meridian_plan::text_after(prefix);
                 after.map_or(Bound::Open { nulls: false }, |after| Bound::Excluded(Datum::text(after)))
             }),

@@ -111,12 +111,12 @@ impl RowConverter {
             return Err(self.has_null(column, occasion));
         }
         if let Some((at, database, regions)) = &self.0.regions
-            && let Some(region) = new[*at].as_str()
+            && let Some(region) = new[*at].expect_str()
         {
             regions.check_name(database, region)?;
         }
         for (name, condition) in checks {
-            if Scope::of_row_in(eval).datum(condition, Row::Values(&new))?.as_bool() == Some(false) {
+            if Scope::of_row_in(eval).datum(condition, Row::Values(&new))?.expect_bool() == Some(false) {
                 return Err(self.violates(name, occasion));
             }
         }

@@ -23,7 +23,7 @@ pub(super) fn text(oid: u32, scope: Scope<'_>) -> Option<String> {
 }
 
 pub(super) fn evaluate(function: CatalogFunction, args: &[Datum], scope: Scope<'_>) -> Datum {
-    let (snapshot, oid) = (scope.snapshot, args[0].as_int().unwrap_or_default() as u32);
+    let (snapshot, oid) = (scope.snapshot, args[0].expect_int().unwrap_or_default() as u32);
     let locale = match function {
         CatalogFunction::CollationIsVisible => {
             return is_visible(oid, scope).map_or(Datum::Null, Datum::Bool);

@@ -25,14 +25,14 @@ pub(super) fn evaluate(
     pretty: Pretty,
 ) -> Result<Datum> {
     use CatalogFunction as F;
-    let oid = || args[0].as_int().unwrap_or_default() as u32;
-    let asked = |at: usize| args.get(at).and_then(Datum::as_bool).unwrap_or(false).then_some(pretty);
+    let oid = || args[0].expect_int().unwrap_or_default() as u32;
+    let asked = |at: usize| args.get(at).and_then(Datum::expect_bool).unwrap_or(false).then_some(pretty);
     match function {
         F::GetIndexdef => {
             let Some(RelationRef::Index(table, index)) = objects::relation(scope.snapshot, oid()) else {
                 return Ok(Datum::Null);
             };
-            let column = args.get(1).and_then(Datum::as_int).unwrap_or(0);
+            let column = args.get(1).and_then(Datum::expect_int).unwrap_or(0);
             let pretty = asked(2);
             if column != 0 {
                 return Ok(Datum::from(index_column(table, index, column, pretty).unwrap_or_default()));
@@ -329,7 +329,7 @@ fn foreign_key_def(table: &TableRef, parent: &TableRef, key: &ForeignKeyDesc, sc
 
 /// The sequence that goes with a column: that of `serial`, of an identity, or one that says OWNED BY.
 fn serial_sequence(args: &[Datum], scope: Scope<'_>) -> Result<Datum> {
-    let text = args[0].as_str().unwrap_or_default();
+    let text = args[0].expect_str().unwrap_or_default();
     let mut parts = split_name(text)?;
     let name = parts.pop().unwrap_or_default();
     let schema = parts.pop();
@@ -338,7 +338,7 @@ fn serial_sequence(args: &[Datum], scope: Scope<'_>) -> Result<Datum> {
     }
     let missing = || SqlError::new(SqlState::UNDEFINED_TABLE, format!("relation \"{text}\" does not exist"));
     let relation = find_relation(scope, schema.as_deref(), &name).ok_or_else(missing)?;
-    let column = args[1].as_str().unwrap_or_default();
+    let column = args[1].expect_str().unwrap_or_default();
     if let Relation::Table(t) = &relation
         && let Some((_, c)) = t.column_by_name(column)
         && let Some(sequence) = scope.snapshot.sequences_of(t.id, c.id).next()

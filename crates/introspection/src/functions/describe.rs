@@ -27,7 +27,7 @@ fn commands(
         Some(RelationRef::Table(t)) if t.materialized.is_none() => UPDATE | INSERT | DELETE,
         Some(RelationRef::Object(Object::View(v))) => {
             let columns = column.map_or(0..v.columns.len(), |at| at..at + 1);
-            views::commands(scope.snapshot, v, columns, counts_triggers.as_bool() == Some(true))
+            views::commands(scope.snapshot, v, columns, counts_triggers.expect_bool() == Some(true))
         }
         _ => 0,
     }
@@ -35,7 +35,7 @@ fn commands(
 
 pub(super) fn evaluate(function: CatalogFunction, args: &[Datum], scope: Scope<'_>) -> Result<Datum> {
     use CatalogFunction as F;
-    let oid = || args[0].as_int().unwrap_or_default() as u32;
+    let oid = || args[0].expect_int().unwrap_or_default() as u32;
     Ok(match function {
         F::GetUserbyid => {
             let oid = oid();
@@ -53,12 +53,12 @@ pub(super) fn evaluate(function: CatalogFunction, args: &[Datum], scope: Scope<'
             Datum::Int(commands(resolve_class(&args[0], scope)?, None, &args[1], scope))
         }
         F::ColumnIsUpdatable => {
-            let at = args[1].as_int().and_then(|number| usize::try_from(number - 1).ok());
+            let at = args[1].expect_int().and_then(|number| usize::try_from(number - 1).ok());
             let found = commands(resolve_class(&args[0], scope)?, at, &args[2], scope);
             Datum::Bool(at.is_some() && found & UPDATE != 0 && found & DELETE != 0)
         }
         F::DescribeObject => {
-            let address = [0, 1, 2].map(|at: usize| args[at].as_int().unwrap_or_default() as u32);
+            let address = [0, 1, 2].map(|at: usize| args[at].expect_int().unwrap_or_default() as u32);
             addresses::describe(scope, address.into())?.into()
         }
         F::IndexColumnProperty => index_column_property(args, scope)?,
@@ -67,9 +67,9 @@ pub(super) fn evaluate(function: CatalogFunction, args: &[Datum], scope: Scope<'
 }
 
 pub(super) fn format_type(args: &[Datum], scope: Scope<'_>) -> Datum {
-    let Some(oid) = args[0].as_int() else { return Datum::Null };
+    let Some(oid) = args[0].expect_int() else { return Datum::Null };
     let oid = oid as u32;
-    let modifier = args[1].as_int();
+    let modifier = args[1].expect_int();
     let text = match DataType::from_oid(oid, modifier.map_or(-1, |m| m as i32)) {
         // With an explicit -1, which columns have, the bare name is not SQL's `character`, whose length is 1.
         Some(DataType::Char(None)) if modifier.is_some() => "bpchar".to_owned(),
@@ -87,8 +87,8 @@ pub(super) fn format_type(args: &[Datum], scope: Scope<'_>) -> Datum {
 
 fn index_column_property(args: &[Datum], scope: Scope<'_>) -> Result<Datum> {
     let Some(RelationRef::Index(_, index)) = resolve_class(&args[0], scope)? else { return Ok(Datum::Null) };
-    let number = args[1].as_int().unwrap_or_default();
-    let property = args[2].as_str().unwrap_or_default().to_lowercase();
+    let number = args[1].expect_int().unwrap_or_default();
+    let property = args[2].expect_str().unwrap_or_default().to_lowercase();
     Ok(usize::try_from(number - 1).ok().and_then(|at| property_of(index, at, &property)).into())
 }
 
@@ -130,7 +130,7 @@ pub const SEQUENCE_PARAMETERS: [(&str, DataType); 7] = [
 ];
 
 pub(super) fn sequence_parameters(oid: &Datum, scope: Scope<'_>) -> Result<Datum> {
-    let oid = oid.as_int().unwrap_or_default() as u32;
+    let oid = oid.expect_int().unwrap_or_default() as u32;
     let Some(s) = scope.snapshot.sequence(meridian_catalog::ObjectId(oid)) else {
         let message = format!("sequence with OID {oid} does not exist");
         return Err(meridian_datum::SqlError::new(meridian_datum::SqlState::UNDEFINED_TABLE, message));
@@ -142,7 +142,7 @@ pub(super) fn sequence_parameters(oid: &Datum, scope: Scope<'_>) -> Result<Datum
 
 /// `oidvectortypes`
 pub(super) fn type_names(oids: &Datum, scope: Scope<'_>) -> Datum {
-    let oids = oids.as_array().into_iter().flat_map(|a| a.elements()).filter_map(Datum::as_int);
+    let oids = oids.expect_array().into_iter().flat_map(|a| a.elements()).filter_map(Datum::expect_int);
     let is_here = |oid: &u32| !scope.snapshot.is_elsewhere(*oid, scope.session.database());
     let name = |oid: i64| super::reg::type_text_in(Some(oid as u32).filter(is_here)?, scope);
     let names = oids.map(|oid| name(oid).unwrap_or_else(|| "???".to_owned()));

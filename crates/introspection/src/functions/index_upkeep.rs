@@ -8,13 +8,15 @@ use meridian_datum::{Datum, Result, SqlError, SqlState};
 use super::{CatalogFunction, Scope};
 
 pub(super) fn evaluate(function: CatalogFunction, args: &[Datum], scope: Scope<'_>) -> Result<Datum> {
-    if let Some(block) = args.get(1).and_then(Datum::as_int).filter(|block| u32::try_from(*block).is_err()) {
+    if let Some(block) =
+        args.get(1).and_then(Datum::expect_int).filter(|block| u32::try_from(*block).is_err())
+    {
         return Err(SqlError::new(
             SqlState::NUMERIC_VALUE_OUT_OF_RANGE,
             format!("block number out of range: {block}"),
         ));
     }
-    let oid = args[0].as_int().unwrap_or_default() as u32;
+    let oid = args[0].expect_int().unwrap_or_default() as u32;
     let method =
         if function == CatalogFunction::CleanPendingList { AccessMethod::Gin } else { AccessMethod::Brin };
     match objects::relation(scope.snapshot, oid) {

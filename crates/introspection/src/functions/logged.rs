@@ -31,7 +31,7 @@ impl Speller<'_> {
     pub fn type_text(&self, ty: &DataType, has_modifier: bool) -> String {
         let modifier = if has_modifier { Datum::Int(ty.type_modifier().into()) } else { Datum::Null };
         let text = format_type(&[Datum::Int(ty.oid().into()), modifier], self.scope());
-        text.as_str().unwrap_or_default().to_owned()
+        text.expect_str().unwrap_or_default().to_owned()
     }
 
     /// A column's default, as `pg_get_expr` gives it.

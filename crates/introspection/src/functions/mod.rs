@@ -250,7 +250,7 @@ fn evaluate_in(function: CatalogFunction, args: &[Datum], scope: Scope<'_>, pret
             Ok(descriptions::evaluate(function, args, scope))
         }
         F::GetExpr => {
-            let stored = args[0].as_str().unwrap_or_default();
+            let stored = args[0].expect_str().unwrap_or_default();
             if stored.starts_with("FOR VALUES")
                 && let Some(bound) =
                     crate::pg_catalog::partitions::bound_for(args.get(1), scope.snapshot, scope.session)
@@ -258,7 +258,7 @@ fn evaluate_in(function: CatalogFunction, args: &[Datum], scope: Scope<'_>, pret
                 return Ok(Datum::from(bound));
             }
             let text = shown_text(stored, scope.snapshot, scope.session);
-            let is_pretty = args.get(2).and_then(Datum::as_bool).unwrap_or(false);
+            let is_pretty = args.get(2).and_then(Datum::expect_bool).unwrap_or(false);
             Ok(Datum::from(in_form(&text, is_pretty.then_some(pretty))))
         }
         F::GetIndexdef | F::GetConstraintdef | F::GetSerialSequence => {
@@ -274,9 +274,8 @@ fn evaluate_in(function: CatalogFunction, args: &[Datum], scope: Scope<'_>, pret
         | F::GetStatisticsColumns
         | F::GetStatisticsExpressions
         | F::GetTriggerDef => Ok(routine::evaluate(function, args, scope, pretty)),
-        F::CheckSchedule => {
-            meridian_catalog::Times::parse(args[0].as_str().unwrap_or_default()).map(|_| Datum::Bool(true))
-        }
+        F::CheckSchedule => meridian_catalog::Times::parse(args[0].expect_str().unwrap_or_default())
+            .map(|_| Datum::Bool(true)),
         F::PublishedTables | F::PublishedColumns | F::PublishedRows | F::IsPublishable | F::ReplicaIndex => {
             publication::evaluate(function, args, scope)
         }

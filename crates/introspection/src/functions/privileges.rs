@@ -53,7 +53,7 @@ fn authority(role: Option<&Datum>, scope: Scope<'_>) -> Result<Authority> {
             let name = role_name(scope, *oid as u32);
             Ok(name.map_or_else(|| Authority::of(scope.snapshot, "", "", false), |name| of(&name)))
         }
-        Some(name) => match name.as_str().unwrap_or_default() {
+        Some(name) => match name.expect_str().unwrap_or_default() {
             "public" => Ok(Authority::of(scope.snapshot, "", "", false)),
             name if mentioned_roles(scope).any(|known| known == name) => Ok(of(name)),
             name => Err(undefined_role(name)),
@@ -110,7 +110,7 @@ fn relation(
             None if addresses::has_column(scope, oid, column) => Part::Whole,
             None if matches!(column, Datum::Int(_)) => return Ok(Datum::Null),
             None => {
-                let name = column.as_str().unwrap_or_default();
+                let name = column.expect_str().unwrap_or_default();
                 let of_type = || composite(oid, scope).map(|ty| ty.head().name.as_str());
                 let relation = relation_name(scope.snapshot, oid).or_else(of_type).unwrap_or_default();
                 let message = format!("column \"{name}\" of relation \"{relation}\" does not exist");
@@ -152,7 +152,7 @@ fn schema(role: Option<&Datum>, of: &Datum, text: &str, scope: Scope<'_>) -> Res
     let id = match of {
         Datum::Int(oid) => *oid as u32,
         name => {
-            let name = name.as_str().unwrap_or_default();
+            let name = name.expect_str().unwrap_or_default();
             let undefined =
                 || SqlError::new(SqlState::INVALID_SCHEMA_NAME, format!("schema \"{name}\" does not exist"));
             schema_oid(scope.snapshot, scope.session.database(), name).ok_or_else(undefined)?
@@ -172,7 +172,7 @@ fn database(role: Option<&Datum>, of: &Datum, text: &str, scope: Scope<'_>) -> R
     let id = match of {
         Datum::Int(oid) => ObjectId(*oid as u32),
         name => {
-            let name = name.as_str().unwrap_or_default();
+            let name = name.expect_str().unwrap_or_default();
             let undefined = || {
                 SqlError::new(SqlState::INVALID_CATALOG_NAME, format!("database \"{name}\" does not exist"))
             };
@@ -194,7 +194,7 @@ fn named_object(
     let oid = match of {
         Datum::Int(oid) => *oid as u32,
         name => {
-            let (name, path) = (name.as_str().unwrap_or_default(), super::open_path(snapshot, session));
+            let (name, path) = (name.expect_str().unwrap_or_default(), super::open_path(snapshot, session));
             super::reg::parse_reg(
                 snapshot,
                 session.database(),
@@ -247,7 +247,7 @@ fn has_role(role: Option<&Datum>, of: &Datum, text: &str, scope: Scope<'_>) -> R
     let target = match of {
         Datum::Int(oid) => RoleId(*oid as u32),
         name => {
-            let name = name.as_str().unwrap_or_default();
+            let name = name.expect_str().unwrap_or_default();
             if !mentioned_roles(scope).any(|known| known == name) {
                 return Err(undefined_role(name));
             }
@@ -288,7 +288,7 @@ pub fn has_large_object_privilege(
     session: &dyn SessionInfo,
 ) -> Result<Datum> {
     let who = authority(args.first().filter(|_| args.len() == 3), Scope { snapshot, session })?;
-    let wanted = wanted(args.last().and_then(Datum::as_str).unwrap_or_default(), Securable::LargeObject)?;
+    let wanted = wanted(args.last().and_then(Datum::expect_str).unwrap_or_default(), Securable::LargeObject)?;
     let Some((owner, list)) = object else { return Ok(Datum::Null) };
     let holds = |(one, grant): &Wanted| {
         let mut own = list.0.iter().filter(|entry| entry.to == RoleId::PUBLIC || who.is_member(entry.to));
@@ -330,11 +330,11 @@ pub fn access_items(list: &AccessList, snapshot: &CatalogSnapshot) -> Datum {
 pub(super) fn evaluate(function: CatalogFunction, args: &[Datum], scope: Scope<'_>) -> Result<Datum> {
     use CatalogFunction as F;
     if function == F::AccessDefault {
-        let kind = args[0].as_str().and_then(Securable::of_letter).ok_or_else(|| {
-            let letter = args[0].as_str().unwrap_or_default();
+        let kind = args[0].expect_str().and_then(Securable::of_letter).ok_or_else(|| {
+            let letter = args[0].expect_str().unwrap_or_default();
             SqlError::internal(format!("unrecognized object type abbreviation: {letter}"))
         })?;
-        let owner = RoleId(args[1].as_int().unwrap_or_default() as u32);
+        let owner = RoleId(args[1].expect_int().unwrap_or_default() as u32);
         let list = kind.default_list(owner).shown(owner, scope.session.postgres_version());
         return Ok(access_items(&list, scope.snapshot));
     }
@@ -345,7 +345,7 @@ pub(super) fn evaluate(function: CatalogFunction, args: &[Datum], scope: Scope<'
         return Ok(Datum::Bool(table.is_some_and(|table| who.is_policed_in(table))));
     }
     let (privilege, rest) = args.split_last().expect("privileges come last");
-    let text = privilege.as_str().unwrap_or_default();
+    let text = privilege.expect_str().unwrap_or_default();
     // The object, or a table and its column, and before it a role where one is named.
     let objects = if function == F::ColumnPrivilege { 2 } else { 1 };
     let (role, object) = rest.split_at(rest.len() - objects);

@@ -12,7 +12,7 @@ use super::{CatalogFunction, Scope};
 use crate::pg_catalog::maker::{flag, oid, text, vector};
 
 fn named<'a>(name: &Datum, scope: Scope<'a>) -> Result<&'a Arc<PublicationDesc>> {
-    let name = name.as_str().unwrap_or_default();
+    let name = name.expect_str().unwrap_or_default();
     let database = scope.snapshot.database(scope.session.database());
     let found = database.and_then(|d| scope.snapshot.publication(d.id, name));
     found.ok_or_else(|| {

@@ -130,7 +130,7 @@ pub(super) fn type_text_in(oid: u32, scope: Scope<'_>) -> Option<String> {
 
 /// `pg_basetype`: the type beneath all domains, or NULL for an oid of no type.
 pub(super) fn base_type(of: &Datum, scope: Scope<'_>) -> Datum {
-    let oid = of.as_int().unwrap_or_default() as u32;
+    let oid = of.expect_int().unwrap_or_default() as u32;
     let mut ty = scope.snapshot.user_type(oid);
     while let Some(DataType::User(domain)) = &ty
         && let Some(base) = domain.base().cloned()
@@ -222,7 +222,7 @@ pub(super) fn class_text(oid: u32, scope: Scope<'_>) -> Option<String> {
 pub(super) fn evaluate(function: CatalogFunction, args: &[Datum], scope: Scope<'_>) -> Result<Datum> {
     use CatalogFunction as F;
     let output = |ty: &DataType| {
-        let oid = args[0].as_int().unwrap_or_default() as u32;
+        let oid = args[0].expect_int().unwrap_or_default() as u32;
         Ok(Datum::from(reg_text(oid, ty, scope.snapshot, scope.session)))
     };
     let path = super::open_path(scope.snapshot, scope.session);
@@ -235,7 +235,7 @@ pub(super) fn evaluate(function: CatalogFunction, args: &[Datum], scope: Scope<'
         is_unlisted: scope.session.is_unlisted(),
         version: scope.session.postgres_version(),
     };
-    let text = || args[0].as_str().unwrap_or_default();
+    let text = || args[0].expect_str().unwrap_or_default();
     let input = |ty: &DataType| {
         let missing = || in_version(names.missing(text(), ty), text(), ty, names.version);
         let oid = names.parse(text(), ty)?.ok_or_else(missing)?;

@@ -214,7 +214,7 @@ fn statistics(oid: u32, is_whole: bool, scope: Scope<'_>) -> Option<String> {
 
 pub(super) fn evaluate(function: CatalogFunction, args: &[Datum], scope: Scope<'_>, pretty: Pretty) -> Datum {
     use CatalogFunction as F;
-    let oid = args[0].as_int().unwrap_or_default() as u32;
+    let oid = args[0].expect_int().unwrap_or_default() as u32;
     if function == F::GetStatisticsExpressions {
         return match scope.snapshot.object(ObjectId(oid)) {
             Some(Object::Statistics(s)) if !s.expressions.is_empty() => {
@@ -227,7 +227,7 @@ pub(super) fn evaluate(function: CatalogFunction, args: &[Datum], scope: Scope<'
         return statistics(oid, function == F::GetStatisticsDef, scope).into();
     }
     if function == F::GetTriggerDef {
-        let pretty = args.get(1).and_then(Datum::as_bool).unwrap_or(false).then_some(pretty);
+        let pretty = args.get(1).and_then(Datum::expect_bool).unwrap_or(false).then_some(pretty);
         let find = |t: &meridian_catalog::TableRef| {
             let (trigger, _) = scope.snapshot.listed_triggers(t).into_iter().find(|(t, _)| t.oid == oid)?;
             Some(super::trigger::definition(
@@ -267,7 +267,7 @@ pub(super) fn evaluate(function: CatalogFunction, args: &[Datum], scope: Scope<'
             }
             F::GetFunctionDef => known.map(procs::Proc::definition).into(),
             F::GetArgumentDefault => {
-                let at = args[1].as_int().and_then(|number| usize::try_from(number - 1).ok());
+                let at = args[1].expect_int().and_then(|number| usize::try_from(number - 1).ok());
                 known.zip(at).and_then(|(p, at)| p.parameters().get(at)?.default).into()
             }
             _ => Datum::Null,
@@ -280,7 +280,7 @@ pub(super) fn evaluate(function: CatalogFunction, args: &[Datum], scope: Scope<'
         F::GetFunctionDef => Datum::from(definition(r, scope)),
         F::GetFunctionBody => sql_body(r, scope).into(),
         F::GetArgumentDefault => {
-            let at = args[1].as_int().and_then(|number| usize::try_from(number - 1).ok());
+            let at = args[1].expect_int().and_then(|number| usize::try_from(number - 1).ok());
             at.and_then(|at| r.parameters.get(at)?.default.clone()).into()
         }
         other => panic!("{other:?} is not about routines"),

@@ -148,7 +148,8 @@ pub(super) fn evaluate(function: CatalogFunction, args: &[Datum], scope: Scope<'
             let region = evaluate(F::GatewayRegion, &[], scope)?;
             let database = scope.snapshot.database(session.database());
             let regions = database.and_then(|database| database.notes.regions.as_ref());
-            let own = regions.map_or(0..0, |regions| regions.buckets_of(region.as_str().unwrap_or_default()));
+            let own =
+                regions.map_or(0..0, |regions| regions.buckets_of(region.expect_str().unwrap_or_default()));
             let bounds = vec![Datum::Int(own.start.into()), Datum::Int(own.end.into())];
             Datum::Array(std::sync::Arc::new(meridian_datum::ArrayValue::new(
                 meridian_datum::DataType::Int4,
@@ -156,7 +157,7 @@ pub(super) fn evaluate(function: CatalogFunction, args: &[Datum], scope: Scope<'
             )))
         }
         F::DatabaseRegion => {
-            let region = args[0].as_str().unwrap_or_default();
+            let region = args[0].expect_str().unwrap_or_default();
             let database = scope.snapshot.database(session.database());
             let regions = database.and_then(|database| database.notes.regions.as_ref());
             if let Some(regions) = regions.filter(|regions| !regions.all.contains(region)) {
@@ -171,11 +172,11 @@ pub(super) fn evaluate(function: CatalogFunction, args: &[Datum], scope: Scope<'
         F::CurrentSchema => effective_path(scope.snapshot, session).into_iter().next().into(),
         F::CurrentSchemas => {
             let mut path = effective_path(scope.snapshot, session);
-            if args[0].as_bool() == Some(true) && !path.iter().any(|s| s == "pg_catalog") {
+            if args[0].expect_bool() == Some(true) && !path.iter().any(|s| s == "pg_catalog") {
                 path.insert(0, "pg_catalog".to_owned());
             }
             if let Some(temporary) = scope.snapshot.schema_by_id(meridian_catalog::SchemaId::TEMPORARY)
-                && args[0].as_bool() == Some(true)
+                && args[0].expect_bool() == Some(true)
                 && !path.iter().any(|s| s == "pg_temp" || *s == temporary.name)
             {
                 path.insert(0, temporary.name.clone());
@@ -202,15 +203,15 @@ pub(super) fn evaluate(function: CatalogFunction, args: &[Datum], scope: Scope<'
             describe::array(DataType::Text, session.channels().into_iter().map(Datum::from).collect())
         }
         F::MergeReceipts => {
-            let [first, second] = [0, 1].map(|at| args[at].as_str().unwrap_or_default());
+            let [first, second] = [0, 1].map(|at| args[at].expect_str().unwrap_or_default());
             Datum::from(session.merge_receipts(first, second)?)
         }
         F::EncodingToChar => {
-            let number = args[0].as_int().and_then(|number| usize::try_from(number).ok());
+            let number = args[0].expect_int().and_then(|number| usize::try_from(number).ok());
             Datum::from(number.and_then(|number| ENCODINGS.split(' ').nth(number)).unwrap_or_default())
         }
         F::CharToEncoding => {
-            let wanted = args[0].as_str().unwrap_or_default().replace(['-', '_'], "");
+            let wanted = args[0].expect_str().unwrap_or_default().replace(['-', '_'], "");
             let found =
                 ENCODINGS.split(' ').position(|name| name.replace('_', "").eq_ignore_ascii_case(&wanted));
             Datum::Int(found.map_or(-1, |number| number as i64))
@@ -227,8 +228,8 @@ fn version(version: meridian_datum::PostgresVersion) -> String {
 }
 
 fn current_setting(args: &[Datum], session: &dyn SessionInfo) -> Result<Datum> {
-    let name = args[0].as_str().unwrap_or_default();
-    let missing_ok = args.get(1).and_then(Datum::as_bool).unwrap_or(false);
+    let name = args[0].expect_str().unwrap_or_default();
+    let missing_ok = args.get(1).and_then(Datum::expect_bool).unwrap_or(false);
     match session.setting(name) {
         Some(value) => Ok(Datum::from(value)),
         None if missing_ok => Ok(Datum::Null),
@@ -241,9 +242,9 @@ fn current_setting(args: &[Datum], session: &dyn SessionInfo) -> Result<Datum> {
 }
 
 fn set_config(args: &[Datum], session: &dyn SessionInfo) -> Result<Datum> {
-    let Some(name) = args[0].as_str() else {
+    let Some(name) = args[0].expect_str() else {
         return Err(SqlError::new(SqlState::NULL_VALUE_NOT_ALLOWED, "SET requires parameter name"));
     };
-    let local = args[2].as_bool().unwrap_or(false);
-    session.set_setting(name, args[1].as_str(), local).map(Datum::from)
+    let local = args[2].expect_bool().unwrap_or(false);
+    session.set_setting(name, args[1].expect_str(), local).map(Datum::from)
 }

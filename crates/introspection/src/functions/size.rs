@@ -103,7 +103,7 @@ pub(super) fn evaluate(function: CatalogFunction, args: &[Datum], scope: Scope<'
             let database = match &args[0] {
                 Datum::Int(oid) => scope.snapshot.databases().find(|d| i64::from(d.id.0) == *oid),
                 name => {
-                    let name = name.as_str().unwrap_or_default();
+                    let name = name.expect_str().unwrap_or_default();
                     let found = scope.snapshot.database(name);
                     if found.is_none() {
                         let message = format!("database \"{name}\" does not exist");
@@ -125,18 +125,18 @@ pub(super) fn evaluate(function: CatalogFunction, args: &[Datum], scope: Scope<'
         F::SizePretty => {
             let text = match &args[0] {
                 Datum::Numeric(n) => pretty_numeric(n)?,
-                other => pretty(other.as_int().unwrap_or_default()),
+                other => pretty(other.expect_int().unwrap_or_default()),
             };
             Ok(Datum::from(text))
         }
-        F::SizeBytes => size_bytes(args[0].as_str().unwrap_or_default()).map(Datum::Int),
+        F::SizeBytes => size_bytes(args[0].expect_str().unwrap_or_default()).map(Datum::Int),
         other => panic!("{other:?} is not about sizes"),
     }
 }
 
 /// `false` for the other files that PostgreSQL has of a relation.
 fn is_main_fork(fork: Option<&Datum>) -> Result<bool> {
-    match fork.and_then(Datum::as_str) {
+    match fork.and_then(Datum::expect_str) {
         None | Some("main") => Ok(true),
         Some("fsm" | "vm" | "init") => Ok(false),
         Some(_) => Err(SqlError::invalid_parameter("invalid fork name")

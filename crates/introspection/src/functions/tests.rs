@@ -188,8 +188,8 @@ fn missing_objects_are_postgres_errors() {
 fn settings_are_the_sessions() {
     let public = session(&["public"]);
     let set = [s("my.x"), s("1"), Datum::Bool(false)];
-    assert_eq!(try_call(&public, "set_config", &set).unwrap().as_str(), Some("1"));
-    assert_eq!(try_call(&public, "current_setting", &[s("my.x")]).unwrap().as_str(), Some("1"));
+    assert_eq!(try_call(&public, "set_config", &set).unwrap().expect_str(), Some("1"));
+    assert_eq!(try_call(&public, "current_setting", &[s("my.x")]).unwrap().expect_str(), Some("1"));
     let missing = [s("my.y"), Datum::Bool(true)];
     assert!(try_call(&public, "current_setting", &missing).unwrap().is_null());
 }
@@ -219,9 +219,9 @@ fn names_read_back() {
         );
         assert_eq!(reg_text(oid, &ty, &snapshot, &public), text);
         let input = evaluate(reg_input(&ty), &[s(text)], &snapshot, &public, str::to_owned).unwrap();
-        assert_eq!(input.as_int(), Some(i64::from(oid)));
+        assert_eq!(input.expect_int(), Some(i64::from(oid)));
         let output = evaluate(reg_output(&ty), &[n(oid)], &snapshot, &public, str::to_owned).unwrap();
-        assert_eq!(output.as_str(), Some(text));
+        assert_eq!(output.expect_str(), Some(text));
     }
     let app = session(&["app"]);
     assert_eq!(reg_text(CUSTOMERS.0, &DataType::RegClass, &snapshot, &app), "customers");

@@ -18,7 +18,7 @@ pub(super) fn evaluate(function: CatalogFunction, args: &[Datum], scope: Scope<'
     // Either whether to be pretty, or how long lines may be.
     let is_pretty = args.get(1).is_some_and(|a| !matches!(a, Datum::Bool(false)));
     if function == CatalogFunction::GetRuledef {
-        let oid = args[0].as_int().unwrap_or_default() as u32;
+        let oid = args[0].expect_int().unwrap_or_default() as u32;
         return Ok(rule_def(oid, scope, is_pretty).into());
     }
     let Some(oid) = class(&args[0], scope)? else { return Ok(Datum::Null) };

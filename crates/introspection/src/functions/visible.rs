@@ -103,7 +103,7 @@ pub(super) fn is_visible_routine(routine: &RoutineDesc, scope: Scope<'_>) -> boo
 }
 
 fn oid(d: &Datum) -> u32 {
-    d.as_int().unwrap_or_default() as u32
+    d.expect_int().unwrap_or_default() as u32
 }
 
 fn exists(found: bool) -> Datum {
@@ -129,7 +129,7 @@ pub(super) fn class(d: &Datum, scope: Scope<'_>) -> Result<Option<u32>> {
         other => {
             let path = super::open_path(scope.snapshot, scope.session);
             let (snapshot, session) = (scope.snapshot, scope.session);
-            let text = other.as_str().unwrap_or_default();
+            let text = other.expect_str().unwrap_or_default();
             parse_reg(
                 snapshot,
                 session.database(),
@@ -168,7 +168,7 @@ pub(super) fn column_number(class: u32, column: &Datum, scope: Scope<'_>) -> Opt
         Datum::Int(number) => {
             u32::try_from(*number).ok().map(|n| scope.snapshot.numbered(class, n).0).filter(|id| has(*id))
         }
-        other => named(other.as_str().unwrap_or_default()),
+        other => named(other.expect_str().unwrap_or_default()),
     }
 }
 

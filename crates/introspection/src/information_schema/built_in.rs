@@ -45,11 +45,11 @@ pub(super) fn domains() -> [(&'static str, DataType, Option<&'static str>); 5] {
 }
 
 fn elements(array: &Datum) -> &[Datum] {
-    array.as_array().map_or(&[], |array| array.elements())
+    array.expect_array().map_or(&[], |array| array.elements())
 }
 
 fn number(value: &Datum) -> u32 {
-    value.as_int().unwrap_or_default() as u32
+    value.expect_int().unwrap_or_default() as u32
 }
 
 /// The functions that have no descriptor.
@@ -65,10 +65,10 @@ pub(super) fn functions(ctx: Context<'_>) -> Vec<Function> {
             ty: number(ty),
             name: elements(&row[names])
                 .get(at)
-                .filter(|name| name.as_str() != Some(""))
+                .filter(|name| name.expect_str() != Some(""))
                 .cloned()
                 .unwrap_or_default(),
-            mode: match elements(&row[modes]).get(at).and_then(Datum::as_str) {
+            mode: match elements(&row[modes]).get(at).and_then(Datum::expect_str) {
                 Some("o" | "t") => "OUT",
                 Some("b") => "INOUT",
                 _ => "IN",
@@ -78,13 +78,13 @@ pub(super) fn functions(ctx: Context<'_>) -> Vec<Function> {
         Function {
             schema: schema_name(snapshot, number(&row[schema])).into(),
             name: row[name].clone(),
-            specific_name: format!("{}_{}", row[name].as_str().unwrap_or_default(), number(&row[id])),
+            specific_name: format!("{}_{}", row[name].expect_str().unwrap_or_default(), number(&row[id])),
             result: number(&row[result]),
             parameters: types.iter().enumerate().map(parameter).collect(),
-            is_plain: row[kind].as_str() == Some("f"),
-            is_sql: row[language].as_int() == Some(SQL),
-            is_immutable: row[volatility].as_str() == Some("i"),
-            is_strict: row[strict].as_bool() == Some(true),
+            is_plain: row[kind].expect_str() == Some("f"),
+            is_sql: row[language].expect_int() == Some(SQL),
+            is_immutable: row[volatility].expect_str() == Some("i"),
+            is_strict: row[strict].expect_bool() == Some(true),
             source: row[source].clone(),
         }
     };

@@ -333,7 +333,9 @@ pub(crate) fn visible(ctx: Context<'_>, table: &VirtualTable, mut rows: Rows) ->
     }
     let snapshot = ctx.scope.snapshot;
     rows.retain(|row| {
-        let (Some(schema), Some(name)) = (row[schema].as_str(), row[name].as_str()) else { return true };
+        let (Some(schema), Some(name)) = (row[schema].expect_str(), row[name].expect_str()) else {
+            return true;
+        };
         let found = snapshot.resolve(session.database(), &[], "", Some(schema), name);
         let id = match found {
             Some(meridian_catalog::Relation::Table(t)) => t.id.into(),
@@ -349,7 +351,7 @@ pub(crate) fn visible(ctx: Context<'_>, table: &VirtualTable, mut rows: Rows) ->
             | "view_table_usage" => return who.owns(snapshot, id),
             other => matches!(other, "columns" | "key_column_usage"),
         };
-        let named = at("column_name").filter(|_| is_by_column).and_then(|at| row[at].as_str());
+        let named = at("column_name").filter(|_| is_by_column).and_then(|at| row[at].expect_str());
         let column = named.and_then(|name| match snapshot.object(id) {
             Some(object) => object.column(name),
             None => Some(snapshot.table(meridian_catalog::TableId(id.0))?.column_by_name(name)?.1.id),

@@ -59,14 +59,14 @@ pub(super) fn with_lists(ctx: Context<'_>, table: &VirtualTable, mut rows: Rows)
     // The rows of a relation's columns follow each other, and share one search for its descriptor.
     let (mut last, mut notes, mut stored) = (None, None::<&Notes>, None::<&TableRef>);
     for row in &mut rows {
-        let object = ObjectId(row[id].as_int().unwrap_or_default() as u32);
+        let object = ObjectId(row[id].expect_int().unwrap_or_default() as u32);
         if last.replace(object) != Some(object) {
             notes = snapshot.notes(object);
             stored = number.and_then(|_| snapshot.table(TableId(object.0)));
         }
         let part = match number {
             Some(number) => {
-                let column = u32::try_from(row[number].as_int().unwrap_or_default()).unwrap_or_default();
+                let column = u32::try_from(row[number].expect_int().unwrap_or_default()).unwrap_or_default();
                 Part::Column(stored.map_or(ColumnId(column), |t| t.numbered(column)))
             }
             None => Part::Whole,
@@ -93,7 +93,8 @@ pub(super) fn with_lists(ctx: Context<'_>, table: &VirtualTable, mut rows: Rows)
             }
         }
         if let Some((ty, collation)) = collated.filter(|(_, at)| row[*at] != Datum::Int(0)) {
-            let of_domain = || Some(snapshot.type_collation(&snapshot.user_type(row[ty].as_int()? as u32)?));
+            let of_domain =
+                || Some(snapshot.type_collation(&snapshot.user_type(row[ty].expect_int()? as u32)?));
             if let Some(own) = notes
                 .or_else(|| composites.get(&object.0).copied())
                 .and_then(|notes| notes.collation(part))

@@ -125,11 +125,11 @@ impl<'a> Row<'a> {
     }
 
     fn number(&self, column: &str) -> u32 {
-        self.get(column).and_then(Datum::as_int).unwrap_or_default() as u32
+        self.get(column).and_then(Datum::expect_int).unwrap_or_default() as u32
     }
 
     fn text(&self, column: &str) -> &str {
-        self.get(column).and_then(Datum::as_str).unwrap_or_default()
+        self.get(column).and_then(Datum::expect_str).unwrap_or_default()
     }
 
     fn name(&self) -> &str {
@@ -139,7 +139,7 @@ impl<'a> Row<'a> {
     fn schema(&self) -> Option<String> {
         // An extension has a schema for its objects, but lies in none.
         let namespace = self.get("namespace").filter(|_| self.table.name != "pg_extension")?;
-        schema_name(self.scope.snapshot, namespace.as_int()? as u32)
+        schema_name(self.scope.snapshot, namespace.expect_int()? as u32)
     }
 
     /// The row that a column refers to.
@@ -188,7 +188,7 @@ impl<'a> Row<'a> {
         let table = virtual_table("pg_catalog", "pg_attribute")?;
         let (name, at) = (position(&table, "attname"), position(&table, "attnum"));
         let rows = rows_with(self.scope, &table, "attrelid", self.oid);
-        Some(rows.iter().find(|row| row[at] == Datum::from(number as i32))?[name].as_str()?.to_owned())
+        Some(rows.iter().find(|row| row[at] == Datum::from(number as i32))?[name].expect_str()?.to_owned())
     }
 
     /// The objects that default privileges are about.
@@ -318,7 +318,8 @@ impl<'a> Row<'a> {
             }
             "pg_class" => plain(self.relation_kind()),
             "pg_proc" => {
-                let oids = self.get("argtypes")?.as_array()?.elements().iter().filter_map(Datum::as_int);
+                let oids =
+                    self.get("argtypes")?.expect_array()?.elements().iter().filter_map(Datum::expect_int);
                 let args: Vec<String> = oids.map(|oid| self.qualified(oid as u32)).collect();
                 let kind = String::from(if self.text("kind") == "a" { "aggregate" } else { "function" });
                 Identified {

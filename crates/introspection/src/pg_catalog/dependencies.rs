@@ -131,7 +131,7 @@ pub(super) fn pg_depend(ctx: Context<'_>, table: &VirtualTable) -> Rows {
 /// A row of `pg_default_acl`, by its schema or 0.
 fn default_list(schema: u32, (role, kind): &(RoleId, Securable)) -> Address {
     let id = super::roles::default_list_oid([schema, role.0, *kind as u32]);
-    (DEFAULT_LIST, id.as_int().unwrap_or_default() as u32, 0)
+    (DEFAULT_LIST, id.expect_int().unwrap_or_default() as u32, 0)
 }
 
 /// `pg_shdepend`: the roles that own objects, that may do something with them, or that policies are about. There are no rows for

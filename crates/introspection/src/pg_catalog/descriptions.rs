@@ -205,12 +205,12 @@ fn of_class(snapshot: &CatalogSnapshot, class: u32, id: u32) -> Option<&str> {
 
 pub(crate) fn evaluate(function: CatalogFunction, args: &[Datum], scope: Scope<'_>) -> Datum {
     let snapshot = scope.snapshot;
-    let id = args[0].as_int().unwrap_or_default() as u32;
+    let id = args[0].expect_int().unwrap_or_default() as u32;
     let is_shared = |class: u32| matches!(class, DATABASE | ROLE);
-    let named = || Some(virtual_table("pg_catalog", args.get(1)?.as_str()?)?.oid);
+    let named = || Some(virtual_table("pg_catalog", args.get(1)?.expect_str()?)?.oid);
     let found = match function {
         CatalogFunction::ColumnDescription => {
-            let column = args[1].as_int().and_then(|n| u32::try_from(n).ok()).filter(|n| *n > 0);
+            let column = args[1].expect_int().and_then(|n| u32::try_from(n).ok()).filter(|n| *n > 0);
             column.and_then(|column| {
                 let is_composite = |o: &&Object| matches!(o, Object::Type(ty) if ty.relation() == Some(id));
                 let notes = snapshot

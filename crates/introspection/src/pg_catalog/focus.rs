@@ -211,8 +211,8 @@ impl<'a> Context<'a> {
             "oid",
             focus.names.iter().filter_map(|name| routine_of(name)).map(maker::oid).collect(),
         ));
-        rows.sort_by_key(|row| row[0].as_int());
-        rows.dedup_by_key(|row| row[0].as_int());
+        rows.sort_by_key(|row| row[0].expect_int());
+        rows.dedup_by_key(|row| row[0].expect_int());
         rows
     }
 }

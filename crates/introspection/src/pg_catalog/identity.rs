@@ -48,7 +48,7 @@ impl Identified {
 pub(crate) fn evaluate(function: CatalogFunction, args: &[Datum], scope: Scope<'_>) -> Result<Datum> {
     let snapshot = scope.snapshot;
     let wanted: (u32, u32, u32) =
-        [0, 1, 2].map(|at: usize| args[at].as_int().unwrap_or_default() as u32).into();
+        [0, 1, 2].map(|at: usize| args[at].expect_int().unwrap_or_default() as u32).into();
     // Only parts with an oid of their own need a search.
     let owners = std::iter::once(ObjectId(wanted.1))
         .chain(snapshot.databases().map(|d| d.id.into()))

@@ -9,7 +9,7 @@ use super::maker::{flag, int, oid, texts};
 /// Completes the rows of these three tables.
 pub(super) fn with_lineage(snapshot: &CatalogSnapshot, table: &VirtualTable, mut rows: Rows) -> Rows {
     let at = |name: &str| table.columns.iter().position(|c| c.name == name).expect("a column of the catalog");
-    let stored = |id: &Datum| snapshot.table(TableId(u32::try_from(id.as_int()?).ok()?));
+    let stored = |id: &Datum| snapshot.table(TableId(u32::try_from(id.expect_int()?).ok()?));
     let origin = |t: &TableDesc, part: &NamedPart| {
         let times = snapshot.times_inherited(t, part);
         (int(times), flag(times == 0 || t.hint(part, Hint::Inherited).is_none()))
@@ -37,7 +37,7 @@ pub(super) fn with_lineage(snapshot: &CatalogSnapshot, table: &VirtualTable, mut
                 let Some(column) = t
                     .columns
                     .iter()
-                    .find(|c| !c.hidden && row[number].as_int() == Some(t.attnum(c.id).into()))
+                    .find(|c| !c.hidden && row[number].expect_int() == Some(t.attnum(c.id).into()))
                 else {
                     continue;
                 };
@@ -55,7 +55,8 @@ pub(super) fn with_lineage(snapshot: &CatalogSnapshot, table: &VirtualTable, mut
                 ["conrelid", "oid", "coninhcount", "conislocal", "connoinherit"].map(at);
             for row in &mut rows {
                 let Some(t) = stored(&row[id]) else { continue };
-                let Some(check) = t.checks.iter().find(|c| row[own].as_int() == Some(c.oid.into())) else {
+                let Some(check) = t.checks.iter().find(|c| row[own].expect_int() == Some(c.oid.into()))
+                else {
                     continue;
                 };
                 let part = NamedPart::Check(check.name.clone());

@@ -318,7 +318,7 @@ fn with_row_types(table: &VirtualTable, rows: &mut Rows, ctx: Context<'_>) {
     let (id, ty) = (at("oid"), at("reltype"));
     let snapshot = ctx.scope.snapshot;
     for row in rows {
-        let oid = row[id].as_int().unwrap_or_default() as u32;
+        let oid = row[id].expect_int().unwrap_or_default() as u32;
         let is_view = matches!(snapshot.object(meridian_catalog::ObjectId(oid)), Some(Object::View(_)));
         if is_view || snapshot.table(meridian_catalog::TableId(oid)).is_some() {
             row[ty] = row[id].clone();

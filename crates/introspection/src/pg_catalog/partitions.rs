@@ -29,7 +29,7 @@ pub(crate) fn bound_for(
     snapshot: &CatalogSnapshot,
     session: &dyn SessionInfo,
 ) -> Option<String> {
-    let table = snapshot.table(TableId(u32::try_from(oid?.as_int()?).ok()?))?;
+    let table = snapshot.table(TableId(u32::try_from(oid?.expect_int()?).ok()?))?;
     let mut eval = EvalContext::new(TimeZone::parse(&session.setting("TimeZone")?).ok()?, 0, 0);
     *eval.date_style = DateStyle::parse(&session.setting("DateStyle")?, DateStyle::default())?;
     bound_of(snapshot, &eval, table)
@@ -114,7 +114,7 @@ pub(super) fn with_partitions(ctx: Context<'_>, table: &VirtualTable, mut rows: 
     };
     let id = at(if table.name == "pg_index" { "indexrelid" } else { "oid" });
     for row in &mut rows {
-        let own = row[id].as_int().and_then(|oid| changes.get(&oid));
+        let own = row[id].expect_int().and_then(|oid| changes.get(&oid));
         for (column, value) in own.into_iter().flatten() {
             row[at(column)] = value.clone();
         }
@@ -216,7 +216,7 @@ fn with_inherited_columns(ctx: Context<'_>, mut rows: Rows, [id, count, is_local
     let partitions = ctx.tables().filter(|(t, _)| t.partition.is_some());
     let partitions: HashSet<i64> = partitions.map(|(t, _)| i64::from(t.id.oid())).collect();
     for row in &mut rows {
-        if row[id].as_int().is_some_and(|oid| partitions.contains(&oid)) {
+        if row[id].expect_int().is_some_and(|oid| partitions.contains(&oid)) {
             (row[count], row[is_local]) = (int(1), Datum::Bool(false));
         }
     }

@@ -37,7 +37,7 @@ mod tests {
             let mut parts = permanent_rows(table, &session);
             let is_oid_key = |at: &usize| table.is_key(*at) && table.columns[*at].ty.is_oid_like();
             for key in (0..table.columns.len()).filter(is_oid_key) {
-                let greatest = parts.iter().filter_map(|row| row[key].as_int()).max();
+                let greatest = parts.iter().filter_map(|row| row[key].expect_int()).max();
                 assert!(greatest < Some(FIRST_USER_OID.into()), "{} has the oid {greatest:?}", table.name);
             }
             parts.extend(users_rows(table, &snapshot, &session));

@@ -56,7 +56,7 @@ pub(super) fn pg_policies(ctx: Context<'_>, table: &VirtualTable) -> Rows {
                 PolicyCommand::Delete => "DELETE",
             };
             let mut roles: Vec<Datum> = p.roles.iter().map(|role| name(*role)).collect();
-            roles.sort_by(|a, b| a.as_str().cmp(&b.as_str()));
+            roles.sort_by(|a, b| a.expect_str().cmp(&b.expect_str()));
             rows.push([
                 text(&*schema.name),
                 text(&*t.name),

@@ -123,7 +123,7 @@ pub(super) fn with_sizes(ctx: Context<'_>, table: &VirtualTable, mut rows: Rows)
     let [tuples, pages, visible, frozen] =
         ["reltuples", "relpages", "relallvisible", "relallfrozen"].map(|name| position(table, name));
     for row in &mut rows {
-        let Some(size) = row[0].as_int().and_then(|id| stated.get(&id)) else { continue };
+        let Some(size) = row[0].expect_int().and_then(|id| stated.get(&id)) else { continue };
         if let Some(count) = size.rows {
             row[tuples] = Datum::Float4(count);
         }

@@ -64,7 +64,7 @@ fn oids_are_unique_per_table() {
     {
         let t = virtual_table("pg_catalog", name).unwrap();
         let rows = virtual_rows(&t, &snapshot(), &session(&["public"])).unwrap();
-        let oids: BTreeSet<i64> = rows.iter().filter_map(|r| r[0].as_int()).collect();
+        let oids: BTreeSet<i64> = rows.iter().filter_map(|r| r[0].expect_int()).collect();
         assert_eq!(oids.len(), rows.len(), "{name}");
         assert!(!rows.is_empty(), "{name}");
     }
@@ -117,7 +117,7 @@ fn identity_generators() {
     let t = virtual_table("pg_catalog", "pg_sequence").unwrap();
     let rows = virtual_rows(&t, &snapshot(), &session(&["public"])).unwrap();
     assert_eq!(rows.len(), 1, "there is one identity column");
-    let oid = rows[0][0].as_int().unwrap();
+    let oid = rows[0][0].expect_int().unwrap();
     assert_eq!(select("pg_sequence", columns, 20), [format!("1 1 {} 1 1 false {oid}", i64::MAX)]);
     let class = |text: &str| {
         let path = ["public".to_owned()];
@@ -194,7 +194,7 @@ fn information_schema_columns() {
     let rows = virtual_rows(&t, &snapshot(), &session(&["public"])).unwrap();
     let shown: Vec<String> = rows
         .iter()
-        .filter(|r| matches!(r[at("table_name")].as_str(), Some("customers" | "orders")))
+        .filter(|r| matches!(r[at("table_name")].expect_str(), Some("customers" | "orders")))
         .map(|r| names.iter().map(|n| format!("{:?}", r[at(n)])).collect::<Vec<_>>().join(" "))
         .collect();
     assert_eq!(

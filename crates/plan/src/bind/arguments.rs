@@ -180,7 +180,7 @@ impl Binder<'_> {
             Expr::Array { elements, .. } => {
                 !elements.is_empty() && !elements.iter().any(|e| e.ty().is_array())
             }
-            Expr::Const(value, _) => value.as_array().is_none_or(|array| !array.is_empty()),
+            Expr::Const(value, _) => value.expect_array().is_none_or(|array| !array.is_empty()),
             _ => false,
         };
         if !is_written_out && let Some(call) = self.json_variadic(name, &args, &array, at)? {
@@ -220,7 +220,7 @@ static FORMAT_ARRAY: FunctionDef = FunctionDef {
 
 fn format_array(ctx: &EvalContext, args: &[Datum]) -> Result<Datum> {
     let (mut all, mut types) = (vec![args[0].clone()], vec![DataType::Text]);
-    if let Some(array) = args[1].as_array() {
+    if let Some(array) = args[1].expect_array() {
         all.extend_from_slice(array.elements());
         types.resize(all.len(), array.element_type().clone());
     }

@@ -43,7 +43,7 @@ static COUNTERS: [FunctionDef; 2] = [
 ];
 
 fn count(name: &str, ctx: &EvalContext, array: &Datum) -> Result<Datum> {
-    let elements = array.as_array().map_or(&[][..], |array| array.elements());
+    let elements = array.expect_array().map_or(&[][..], |array| array.elements());
     lookup_function(name, &[DataType::Text])?.call(ctx, elements)
 }
 
@@ -56,11 +56,11 @@ pub(super) fn subscripts_of(array: DataType) -> ResolvedFunction {
 }
 
 fn subscripts(_: &EvalContext, a: &[Datum]) -> Result<Datum> {
-    let at = a[1].as_int().and_then(|number| usize::try_from(number - 1).ok());
-    let dimension = a[0].as_array().zip(at).and_then(|(array, at)| array.dimensions().get(at));
+    let at = a[1].expect_int().and_then(|number| usize::try_from(number - 1).ok());
+    let dimension = a[0].expect_array().zip(at).and_then(|(array, at)| array.dimensions().get(at));
     let mut all: Vec<Datum> =
         dimension.into_iter().flat_map(|d| (0..d.len).map(|i| Datum::from(d.lower + i))).collect();
-    if a[2].as_bool() == Some(true) {
+    if a[2].expect_bool() == Some(true) {
         all.reverse();
     }
     Ok(Datum::Array(Arc::new(ArrayValue::new(DataType::Int4, all))))

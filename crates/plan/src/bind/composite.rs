@@ -205,7 +205,7 @@ impl Binder<'_> {
 pub(super) fn as_field(e: &Expr) -> Option<(&Expr, usize)> {
     match e {
         Expr::Call { function, args } if std::ptr::eq(function.def, &FIELD) => {
-            Some((&args[0], args[1].as_const()?.as_int()? as usize))
+            Some((&args[0], args[1].as_const()?.expect_int()? as usize))
         }
         _ => None,
     }

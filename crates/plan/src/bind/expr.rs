@@ -364,7 +364,7 @@ impl Binder<'_> {
         };
         let input = self.coerce_bool(input, clause, position(e))?;
         if let Expr::Const(d, _) = &input {
-            let is = d.as_bool() == Some(value);
+            let is = d.expect_bool() == Some(value);
             return Ok(Expr::bool(is != negated));
         }
         Ok(Expr::IsBool { input: Box::new(input), value, negated })
@@ -434,7 +434,7 @@ impl Binder<'_> {
         let Expr::Call { function, args } = equal else {
             return match equal {
                 // Folded: both sides were constant, and NULL came out if either was NULL.
-                Expr::Const(d, _) => Ok(Expr::bool(d.as_bool().unwrap_or(both_null) == negated)),
+                Expr::Const(d, _) => Ok(Expr::bool(d.expect_bool().unwrap_or(both_null) == negated)),
                 _ => Err(SqlError::internal("a comparison is a call")),
             };
         };

@@ -16,8 +16,9 @@ static IN_BUCKETS: FunctionDef = FunctionDef {
     strict: true,
     volatility: Volatility::Volatile,
     eval: Code::Plain(|_, args| {
-        let bounds = args[1].as_array().map_or(&[][..], |array| array.elements());
-        let bound = |at: usize| bounds.get(at).and_then(|bound| bound.as_int()).unwrap_or_default() as u32;
+        let bounds = args[1].expect_array().map_or(&[][..], |array| array.elements());
+        let bound =
+            |at: usize| bounds.get(at).and_then(|bound| bound.expect_int()).unwrap_or_default() as u32;
         Ok(in_buckets(&args[0], bound(0)..bound(1)))
     }),
     kernel: None,

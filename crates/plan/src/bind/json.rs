@@ -442,7 +442,7 @@ static IN_LINES: FunctionDef = FunctionDef {
     strict: true,
     volatility: Volatility::Stable,
     eval: Code::Plain(|ctx, args| {
-        if args[1].as_bool() != Some(true) {
+        if args[1].expect_bool() != Some(true) {
             return Ok(args[0].clone());
         }
         let text = meridian_datum::to_text(ctx, &args[0], &DataType::Json);

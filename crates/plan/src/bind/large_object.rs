@@ -83,7 +83,7 @@ impl Binder<'_> {
 
     /// Notes that a call reads or writes large objects, as a routine might. Returns the function that answers it.
     pub(super) fn on_large_objects(&mut self, function: CatalogFunction, args: &[Expr]) -> CatalogFunction {
-        let class = || args.get(1).and_then(Expr::as_const).and_then(Datum::as_str);
+        let class = || args.get(1).and_then(Expr::as_const).and_then(Datum::expect_str);
         let is_comment = function == CatalogFunction::ObjectDescription && class() == Some("pg_largeobject");
         let function = if is_comment { CatalogFunction::LoDescription } else { function };
         self.effects.calls_routine |= function.is_about_large_objects();

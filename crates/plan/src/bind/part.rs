@@ -161,7 +161,7 @@ impl Binder<'_> {
         if container.part() == Some(DataType::Float8)
             && container.info().name == "point"
             && let [ast::AccessExpr::Subscript(ast::Subscript::Index { index })] = chain
-            && let Some(number) = self.subscript(index, &mut cx)?.as_const().and_then(Datum::as_int)
+            && let Some(number) = self.subscript(index, &mut cx)?.as_const().and_then(Datum::expect_int)
         {
             if !(0..=1).contains(&number) {
                 return Err(SqlError::new(SqlState::ARRAY_SUBSCRIPT_ERROR, "array subscript out of range"));

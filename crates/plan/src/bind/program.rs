@@ -95,12 +95,12 @@ fn role_named(snapshot: &CatalogSnapshot, mut args: Vec<Expr>) -> Expr {
         strict: true,
         volatility: Volatility::Stable,
         eval: Code::Plain(|_, args| {
-            let name = args[0].as_str().unwrap_or_default().trim();
+            let name = args[0].expect_str().unwrap_or_default().trim();
             let quoted = name.strip_prefix('"').and_then(|rest| rest.strip_suffix('"'));
             let name = quoted.map_or_else(|| name.to_ascii_lowercase(), |name| name.replace("\"\"", "\""));
             let Datum::Record(roles) = &args[1] else { return Err(SqlError::internal("roles are a record")) };
             let found =
-                roles.chunks(2).find(|role| role[0].as_str() == Some(&*name)).map(|role| role[1].clone());
+                roles.chunks(2).find(|role| role[0].expect_str() == Some(&*name)).map(|role| role[1].clone());
             found.ok_or_else(|| {
                 SqlError::new(SqlState::UNDEFINED_OBJECT, format!("role \"{name}\" does not exist"))
             })

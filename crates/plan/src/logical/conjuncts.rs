@@ -172,7 +172,7 @@ impl Conjuncts {
     /// The conditions of an alternative plan, in which that at `at` has come to mean `parts`. These go last.
     pub(crate) fn resolving(&self, at: usize, parts: &[Expr]) -> Conjuncts {
         let mut all = [&self.0[..at], &self.0[at + 1..], parts].concat();
-        all.pop_if(|last| last.as_const().is_some_and(|value| value.as_bool() == Some(true)));
+        all.pop_if(|last| last.as_const().is_some_and(|value| value.expect_bool() == Some(true)));
         Conjuncts(all)
     }
 

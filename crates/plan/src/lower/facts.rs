@@ -174,7 +174,7 @@ impl Facts<'_> {
             }
         };
         let start = kind.prefix_of(pattern);
-        let end = match start.as_const().and_then(Datum::as_str).and_then(text_after) {
+        let end = match start.as_const().and_then(Datum::expect_str).and_then(text_after) {
             Some(after) => Fact::Upper(Expr::Const(Datum::text(after), DataType::Text), false),
             None => Fact::Prefix(start.clone()),
         };

@@ -81,7 +81,7 @@ impl Terms<'_> {
                     }
                     other => other
                         .as_const()?
-                        .as_array()?
+                        .expect_array()?
                         .elements()
                         .iter()
                         .map(|v| Expr::Const(v.clone(), ty.clone()))

@@ -66,9 +66,12 @@ impl Lowerer<'_> {
         }
         let last = limit.map(|limit| offset.map_or_else(|| limit.clone(), |offset| last_row(limit, offset)));
         let skipped = match offset {
-            Some(offset) => {
-                self.est.guide.value(offset).and_then(|rows| rows.as_int()).map_or(0.0, |rows| rows as f64)
-            }
+            Some(offset) => self
+                .est
+                .guide
+                .value(offset)
+                .and_then(|rows| rows.expect_int())
+                .map_or(0.0, |rows| rows as f64),
             None => demand.skipped,
         };
         let mut below = Demand {
@@ -207,7 +210,7 @@ pub(super) fn last_rank(window: &Rel, conds: &Conjuncts) -> Option<Expr> {
         let (_, call) = functions.iter().find(|(col, _)| rank.as_column() == Some(*col))?;
         let is_rank = matches!(call.function, WindowFunction::RowNumber | WindowFunction::Rank);
         let rows = || match last.as_const() {
-            Some(last) => count(last.as_int().unwrap_or(0).max(0)),
+            Some(last) => count(last.expect_int().unwrap_or(0).max(0)),
             None => Expr::Extremum { greatest: true, args: vec![count(0), last.clone()], ty: DataType::Int8 },
         };
         (is_rank && last.ty().is_integer() && matches!(function.def.name, "<" | "<=" | "=")).then(rows)
@@ -219,7 +222,7 @@ fn looks_back(call: &WindowCall) -> bool {
     use WindowFunction as F;
     match call.function {
         F::RowNumber | F::Rank | F::DenseRank => true,
-        F::Lag => call.args[1].as_const().and_then(Datum::as_int).is_some_and(|rows| rows >= 0),
+        F::Lag => call.args[1].as_const().and_then(Datum::expect_int).is_some_and(|rows| rows >= 0),
         F::PercentRank | F::CumeDist | F::Ntile | F::Lead => false,
         F::FirstValue | F::LastValue | F::NthValue | F::Aggregate(_) | F::Fold(_) => {
             matches!(call.frame.end, FrameBound::CurrentRow | FrameBound::Preceding(_))
@@ -286,7 +289,7 @@ pub(super) fn limited(plan: Plan, limit: Option<Expr>, offset: Option<Expr>) -> 
     let rows = limit
         .as_ref()
         .and_then(Expr::as_const)
-        .and_then(Datum::as_int)
+        .and_then(Datum::expect_int)
         .map_or(all, |rows| all.min(rows as f64));
     let op = match (op, limit) {
         (Operator::Sort { input, keys, presorted: 0 }, Some(limit)) => {

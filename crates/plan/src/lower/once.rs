@@ -73,7 +73,7 @@ struct Expected<'a> {
 
 impl Expected<'_> {
     fn holds(&self, test: &Expr) -> Option<bool> {
-        self.guide.probed_value(test).map(|value| value.as_bool() == Some(true))
+        self.guide.probed_value(test).map(|value| value.expect_bool() == Some(true))
     }
 
     fn resolved(&mut self, cond: &Expr) -> Expr {

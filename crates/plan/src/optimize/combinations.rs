@@ -37,7 +37,7 @@ impl Estimator<'_> {
                     .collect::<Option<Vec<_>>>()?;
                 let mut holds = true;
                 for (c, outside) in covered.iter().zip(&mut outside) {
-                    match evaluate(c, &row, &eval)?.as_bool() {
+                    match evaluate(c, &row, &eval)?.expect_bool() {
                         Some(true) => *outside -= frequency,
                         _ => holds = false,
                     }

@@ -93,7 +93,7 @@ impl Probe {
 pub(super) fn setting_name(e: &Expr) -> Option<&str> {
     match e {
         Expr::Session { function: CatalogFunction::CurrentSetting, args } => {
-            args.first()?.as_const()?.as_str()
+            args.first()?.as_const()?.expect_str()
         }
         _ => None,
     }
@@ -149,7 +149,9 @@ impl Guide {
 
     /// The rows that a LIMIT is expected to take.
     pub(crate) fn limit_rows(&self, limit: &Expr) -> f64 {
-        self.probed_value(limit).and_then(|rows| rows.as_int()).map_or(LIMIT_ROWS, |rows| rows.max(0) as f64)
+        self.probed_value(limit)
+            .and_then(|rows| rows.expect_int())
+            .map_or(LIMIT_ROWS, |rows| rows.max(0) as f64)
     }
 
     /// Notes conditions with parameters, if their values matter.

@@ -91,7 +91,7 @@ pub(super) fn kept_by(
     }
     let holds = |value: &Datum| -> Option<bool> {
         for c in conds {
-            if evaluate(c, &[(col, value)], eval)?.as_bool() != Some(true) {
+            if evaluate(c, &[(col, value)], eval)?.expect_bool() != Some(true) {
                 return Some(false);
             }
         }
@@ -152,7 +152,7 @@ fn counted(known: &ColumnStatistics, rows: f64, cond: &Expr, eval: &EvalContext)
     };
     let part = match cond {
         _ if known.bounds.is_empty() => return None,
-        Expr::Const(value, _) => f64::from(u8::from(value.as_bool() == Some(true))),
+        Expr::Const(value, _) => f64::from(u8::from(value.expect_bool() == Some(true))),
         Expr::IsNull { input, negated } if is_column(input) => {
             if *negated {
                 1.0 - known.null_fraction
@@ -162,7 +162,7 @@ fn counted(known: &ColumnStatistics, rows: f64, cond: &Expr, eval: &EvalContext)
         }
         Expr::InSet { input, set, negated: false, .. } if is_column(input) => listed(set)?,
         Expr::AnyAll { all: false, function, left, array } if function.def.name == "=" && is_column(left) => {
-            listed(array.as_const()?.as_array()?.elements())?
+            listed(array.as_const()?.expect_array()?.elements())?
         }
         Expr::Or(arms) => {
             let of_arm = |arm: &Expr| {
@@ -279,7 +279,7 @@ pub(super) fn evaluate(e: &Expr, row: &[(ColId, &Datum)], ctx: &EvalContext) -> 
     let all = |parts: &[Expr], decides: bool| {
         let mut outcome = Datum::Bool(!decides);
         for p in parts {
-            match sub(p)?.as_bool() {
+            match sub(p)?.expect_bool() {
                 Some(b) if b == decides => return Some(Datum::Bool(decides)),
                 Some(_) => {}
                 None => outcome = Datum::Null,
@@ -294,11 +294,11 @@ pub(super) fn evaluate(e: &Expr, row: &[(ColId, &Datum)], ctx: &EvalContext) -> 
             let (left, array) = (sub(left)?, sub(array)?);
             let mut outcome = Datum::Bool(*all);
             for element in
-                array.as_array().filter(|array| array.elements().len() <= TRIED_ELEMENTS_MAX)?.elements()
+                array.expect_array().filter(|array| array.elements().len() <= TRIED_ELEMENTS_MAX)?.elements()
             {
                 match meridian_datum::fold(|| function.call(ctx, &[left.clone(), element.clone()]))
                     .ok()?
-                    .as_bool()
+                    .expect_bool()
                 {
                     Some(holds) if holds != *all => return Some(Datum::Bool(holds)),
                     Some(_) => {}
@@ -318,17 +318,17 @@ pub(super) fn evaluate(e: &Expr, row: &[(ColId, &Datum)], ctx: &EvalContext) -> 
         }
         Expr::Extremum { greatest, args, ty } if ty.is_integer() => {
             let values = args.iter().map(sub).collect::<Option<Vec<Datum>>>()?;
-            let values = values.iter().filter_map(Datum::as_int);
+            let values = values.iter().filter_map(Datum::expect_int);
             Datum::Int(if *greatest { values.max()? } else { values.min()? })
         }
-        Expr::NullIf { equal, .. } if sub(equal)?.as_bool() == Some(true) => Datum::Null,
+        Expr::NullIf { equal, .. } if sub(equal)?.expect_bool() == Some(true) => Datum::Null,
         Expr::NullIf { value, .. } => sub(value)?,
         Expr::And(parts) => all(parts, false)?,
         Expr::Or(parts) => all(parts, true)?,
-        Expr::Not(inner) => sub(inner)?.as_bool().map_or(Datum::Null, |b| Datum::Bool(!b)),
+        Expr::Not(inner) => sub(inner)?.expect_bool().map_or(Datum::Null, |b| Datum::Bool(!b)),
         Expr::IsNull { input, negated } => Datum::Bool(sub(input)?.is_null() != *negated),
         Expr::IsBool { input, value, negated } => {
-            Datum::Bool((sub(input)?.as_bool() == Some(*value)) != *negated)
+            Datum::Bool((sub(input)?.expect_bool() == Some(*value)) != *negated)
         }
         Expr::InSet { input, set, has_null, negated } => {
             let v = sub(input)?;

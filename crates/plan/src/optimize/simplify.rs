@@ -70,7 +70,7 @@ fn negation(e: Expr) -> Expr {
         Expr::Not(input) => condition(*input),
         Expr::And(parts) => disjunction(parts.into_iter().map(negation).collect()),
         Expr::Or(arms) => conjunction(arms.into_iter().map(negation).collect()),
-        Expr::Const(value, _) => Expr::bool(value.as_bool() == Some(false)),
+        Expr::Const(value, _) => Expr::bool(value.expect_bool() == Some(false)),
         Expr::IsNull { input, negated } => condition(Expr::IsNull { input, negated: !negated }),
         Expr::IsBool { input, value, negated } => condition(Expr::IsBool { input, value, negated: !negated }),
         Expr::InSet { input, set, has_null, negated } => {
@@ -130,7 +130,7 @@ fn chosen(e: Expr) -> Expr {
         }
         Expr::Case { branches, otherwise, .. } => {
             let holds = |when: &Expr| {
-                when.is_row_independent().then(|| condition(when.clone()))?.as_const()?.as_bool()
+                when.is_row_independent().then(|| condition(when.clone()))?.as_const()?.expect_bool()
             };
             match branches
                 .iter()

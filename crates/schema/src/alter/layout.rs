@@ -53,7 +53,7 @@ impl Alteration {
         let Some(region) = self.table.row_region.as_ref().filter(|_| self.rewrites) else { return Ok(()) };
         let Some(slot) = self.ids().iter().position(|id| *id == region.column) else { return Ok(()) };
         for row in 0..slots.len() {
-            if let Some(name) = slots.get(slot, row).as_str() {
+            if let Some(name) = slots.get(slot, row).expect_str() {
                 catalog.check_region_of(&self.table, name)?;
             }
         }

@@ -300,12 +300,12 @@ impl Dependents<'_> {
             return Ok(None);
         }
         let clause =
-            |words: &str, e: &Datum| e.as_str().map(|e| format!(" {words} ({e})")).unwrap_or_default();
+            |words: &str, e: &Datum| e.expect_str().map(|e| format!(" {words} ({e})")).unwrap_or_default();
         Ok(Some(format!(
             "CREATE POLICY {} ON {table} AS {} FOR {} TO {}{}{}",
             quote_ident(&policy.name),
-            kind.as_str().unwrap_or_default(),
-            command.as_str().unwrap_or_default(),
+            kind.expect_str().unwrap_or_default(),
+            command.expect_str().unwrap_or_default(),
             roles.join(", "),
             clause("USING", using),
             clause("WITH CHECK", check),
@@ -316,7 +316,7 @@ impl Dependents<'_> {
     fn print(&self, function: CatalogFunction, args: &[Datum]) -> Result<String> {
         let (then, session) = (self.carried.snapshot(), Qualified(&*self.services.session));
         let text = meridian_introspection::evaluate(function, args, then, &session, meridian_plan::pretty)?;
-        Ok(text.as_str().unwrap_or_default().to_owned())
+        Ok(text.expect_str().unwrap_or_default().to_owned())
     }
 
     fn describe(&self, source: (ObjectId, Part)) -> String {

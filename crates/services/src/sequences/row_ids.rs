@@ -253,7 +253,7 @@ async fn last_id(txn: &dyn KvTxn, reader: &IndexReader, mut rest: Option<Span>) 
         let request = ScanRequest { span, reverse: true, limit: 1, locking: Locking::PLAIN };
         let page = txn.scan(request).await.map_err(sql_error)?;
         if let Some((key, value)) = page.rows.iter().next() {
-            return Ok(reader.read_row(key, value)?[0].as_int());
+            return Ok(reader.read_row(key, value)?[0].expect_int());
         }
         rest = page.resume;
     }

@@ -13,7 +13,7 @@ use crate::state::SqlState;
 const LENGTH_MAX: usize = 255;
 
 fn text(value: &Datum) -> &str {
-    value.as_str().unwrap_or_default()
+    value.expect_str().unwrap_or_default()
 }
 
 /// A place in a word of capital letters. Spaces follow the word, and nothing precedes it.
@@ -41,7 +41,7 @@ impl Place<'_> {
 
 /// The distance of the first two arguments. Further ones are the costs of inserting, deleting and substituting.
 fn levenshtein(a: &[Datum]) -> Result<i64> {
-    let [insert, delete, substitute] = [2, 3, 4].map(|at| a.get(at).and_then(Datum::as_int).unwrap_or(1));
+    let [insert, delete, substitute] = [2, 3, 4].map(|at| a.get(at).and_then(Datum::expect_int).unwrap_or(1));
     let (from, to) = (text(&a[0]), text(&a[1]));
     let (m, n) = (from.chars().count(), to.chars().count());
     if m == 0 || n == 0 {
@@ -73,7 +73,8 @@ const DISTANCE: ScalarFn = |_, a| integer(levenshtein(a)?);
 
 /// Every distance above the last argument counts as one more than it.
 const BOUNDED: ScalarFn = |_, a| {
-    let (distance, bound) = (levenshtein(&a[..a.len() - 1])?, a[a.len() - 1].as_int().unwrap_or_default());
+    let (distance, bound) =
+        (levenshtein(&a[..a.len() - 1])?, a[a.len() - 1].expect_int().unwrap_or_default());
     integer(if bound < 0 { distance } else { distance.min(bound + 1) })
 };
 
@@ -94,7 +95,7 @@ const METAPHONE: ScalarFn = |_, a| {
     let too_long = |what| {
         Err(SqlError::invalid_parameter(format!("{what} exceeds the maximum length of {LENGTH_MAX} bytes")))
     };
-    match (text(&a[0]), a[1].as_int().unwrap_or_default()) {
+    match (text(&a[0]), a[1].expect_int().unwrap_or_default()) {
         ("", _) => Ok(a[0].clone()),
         (word, _) if word.len() > LENGTH_MAX => too_long("argument"),
         (_, ..=0) => {

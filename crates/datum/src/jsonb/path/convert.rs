@@ -53,7 +53,7 @@ pub(super) fn integer(item: &Item<'_>, method: Method) -> Result<Decimal> {
     let (name, ty) = (method.name(), if method == Method::Integer { DataType::Int4 } else { DataType::Int8 });
     let text = text_of(item, name, "string or numeric")?;
     let rounded = item.node().number().map(|n| n.round(0).to_string());
-    let whole = read(rounded.as_deref().unwrap_or(&text), &ty).and_then(|v| v.as_int());
+    let whole = read(rounded.as_deref().unwrap_or(&text), &ty).and_then(|v| v.expect_int());
     whole.map(Decimal::from).ok_or_else(|| invalid(&text, name, name))
 }
 
@@ -63,8 +63,8 @@ pub(super) fn boolean(item: &Item<'_>) -> Result<bool> {
     }
     let text = text_of(item, "boolean", "boolean, string, or numeric")?;
     let value = match item.node().kind() {
-        Kind::Number => read(&text, &DataType::Int4).and_then(|v| v.as_int()).map(|n| n != 0),
-        _ => read(&text, &DataType::Bool).and_then(|v| v.as_bool()).filter(|_| text.trim() == text),
+        Kind::Number => read(&text, &DataType::Int4).and_then(|v| v.expect_int()).map(|n| n != 0),
+        _ => read(&text, &DataType::Bool).and_then(|v| v.expect_bool()).filter(|_| text.trim() == text),
     };
     value.ok_or_else(|| invalid(&text, "boolean", "boolean"))
 }

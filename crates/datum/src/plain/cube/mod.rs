@@ -180,11 +180,11 @@ fn float(value: &Datum) -> f64 {
 }
 
 fn int(value: &Datum) -> i64 {
-    value.as_int().unwrap_or_default()
+    value.expect_int().unwrap_or_default()
 }
 
 fn elements(array: &Datum) -> Result<&[Datum]> {
-    let all = array.as_array().map_or(&[][..], |array| array.elements());
+    let all = array.expect_array().map_or(&[][..], |array| array.elements());
     if all.iter().any(Datum::is_null) {
         Err(element_error("cannot work with arrays containing NULLs"))
     } else {

@@ -141,11 +141,11 @@ fn value(pairs: &Pairs) -> Datum {
 }
 
 fn text(datum: &Datum) -> &str {
-    datum.as_str().expect("strict functions get no NULL")
+    datum.expect_str().expect("strict functions get no NULL")
 }
 
 fn texts(datum: &Datum) -> impl Iterator<Item = Option<&str>> {
-    datum.as_array().into_iter().flat_map(|a| a.elements()).map(Datum::as_str)
+    datum.expect_array().into_iter().flat_map(|a| a.elements()).map(Datum::expect_str)
 }
 
 fn text_array(texts: impl IntoIterator<Item = Option<String>>) -> Datum {
@@ -160,7 +160,7 @@ fn null_key() -> SqlError {
 /// An `hstore` of an array: keys and values in turn, or in pairs.
 fn of_array(array: &Datum) -> Result<Datum> {
     let refused = |message| Err(SqlError::new(SqlState::ARRAY_SUBSCRIPT_ERROR, message));
-    let dimensions = array.as_array().map_or(&[][..], |a| a.dimensions());
+    let dimensions = array.expect_array().map_or(&[][..], |a| a.dimensions());
     match dimensions {
         [] => {}
         [one] if one.len % 2 == 0 => {}
@@ -242,7 +242,7 @@ const FETCH: ScalarFn = |_, a| Ok(of(&a[0]).remove(&Key::new(text(&a[1]))).flatt
 const FETCH_ALL: ScalarFn = |_, a| {
     let pairs = of(&a[0]);
     let values = texts(&a[1]).map(|key| pairs.get(&Key::new(key?)).cloned().flatten());
-    let dimensions = a[1].as_array().map(|keys| keys.dimensions().to_vec()).unwrap_or_default();
+    let dimensions = a[1].expect_array().map(|keys| keys.dimensions().to_vec()).unwrap_or_default();
     let array = ArrayValue::with_dimensions(DataType::Text, dimensions, values.map(Datum::from).collect());
     Ok(Datum::Array(Arc::new(array)))
 };
@@ -291,7 +291,7 @@ const PAIR: ScalarFn = |_, a| {
     if a[0].is_null() {
         return Ok(Datum::Null);
     }
-    Ok(value(&Pairs::from([(Key::new(text(&a[0])), a[1].as_str().map(str::to_owned))])))
+    Ok(value(&Pairs::from([(Key::new(text(&a[0])), a[1].expect_str().map(str::to_owned))])))
 };
 
 fn contains(a: &Datum, b: &Datum) -> Result<Datum> {

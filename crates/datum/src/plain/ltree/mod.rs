@@ -172,7 +172,7 @@ fn any(paths: &Datum, queries: &Datum, test: Test) -> Result<Datum> {
 }
 
 fn int(a: &[Datum], at: usize) -> i64 {
-    a.get(at).and_then(Datum::as_int).unwrap_or(0)
+    a.get(at).and_then(Datum::expect_int).unwrap_or(0)
 }
 
 fn between(labels: &[&str], start: i64, end: i64) -> Result<Datum> {
@@ -204,7 +204,7 @@ const INDEX: ScalarFn = |_, a| {
 const JOIN: ScalarFn = |_, a| {
     let texts = a.iter().map(|part| match part {
         Datum::Plain(_) => text_of(part).to_owned(),
-        text => swapped(text.as_str().unwrap_or_default()),
+        text => swapped(text.expect_str().unwrap_or_default()),
     });
     Ok(LTREE.value(read_path(&texts.filter(|text| !text.is_empty()).collect::<Vec<_>>().join("."))?))
 };

@@ -131,7 +131,7 @@ pub(super) fn made(element: Element, a: &[Datum]) -> Result<Datum> {
             let message = "range constructor flags argument must not be null";
             return Err(SqlError::new(SqlState::DATA_EXCEPTION, message));
         }
-        Some(flags) => match flags.as_str().unwrap_or_default() {
+        Some(flags) => match flags.expect_str().unwrap_or_default() {
             "[]" => (true, true),
             "[)" => (true, false),
             "(]" => (false, true),

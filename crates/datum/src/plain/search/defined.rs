@@ -89,7 +89,7 @@ impl SearchKind {
 pub fn oid_in(value: &Datum) -> Option<u32> {
     match value {
         Datum::Plain(name) => Some(oid(name.bytes())),
-        other => other.as_int().map(|oid| oid as u32),
+        other => other.expect_int().map(|oid| oid as u32),
     }
 }
 

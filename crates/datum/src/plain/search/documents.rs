@@ -10,11 +10,11 @@ use crate::func::{EachString, Leaves, each_string};
 use crate::types::DataType;
 
 pub(super) fn text(datum: &Datum) -> &str {
-    datum.as_str().expect("strict functions get no NULL")
+    datum.expect_str().expect("strict functions get no NULL")
 }
 
 fn texts(datum: &Datum) -> impl Iterator<Item = Option<&str>> {
-    datum.as_array().into_iter().flat_map(|a| a.elements()).map(Datum::as_str)
+    datum.expect_array().into_iter().flat_map(|a| a.elements()).map(Datum::expect_str)
 }
 
 pub(super) fn text_array(texts: impl IntoIterator<Item = impl Into<Datum>>) -> Datum {

@@ -133,12 +133,12 @@ pub(super) const CASTS: &[Cast] = &[
 ];
 
 fn named(ty: &'static PlainType, oid: &Datum) -> Datum {
-    ty.value((oid.as_int().unwrap_or(0) as u32).to_be_bytes())
+    ty.value((oid.expect_int().unwrap_or(0) as u32).to_be_bytes())
 }
 
 /// The same of a `bigint`, which does not wrap around.
 fn checked(ty: &'static PlainType, oid: &Datum) -> Result<Datum> {
-    let fits = oid.as_int().is_some_and(|n| u32::try_from(n).is_ok());
+    let fits = oid.expect_int().is_some_and(|n| u32::try_from(n).is_ok());
     if fits { Ok(named(ty, oid)) } else { Err(SqlError::out_of_range("OID")) }
 }
 

@@ -7,7 +7,7 @@ use crate::func::changed_strings;
 use crate::interrupt::is_among;
 
 fn text(datum: &Datum) -> &str {
-    datum.as_str().expect("strict functions get no NULL")
+    datum.expect_str().expect("strict functions get no NULL")
 }
 
 pub(super) fn made(query: meridian_text::Result<Query>) -> Result<Datum> {
@@ -28,7 +28,7 @@ fn phrase(a: &[Datum], distance: i64) -> Result<Datum> {
 }
 
 fn weights(datum: &Datum) -> Result<Weights> {
-    let array = datum.as_array().expect("strict functions get no NULL");
+    let array = datum.expect_array().expect("strict functions get no NULL");
     let refused = |message| Err(SqlError::new(SqlState::ARRAY_SUBSCRIPT_ERROR, message));
     if array.dimensions().len() != 1 {
         return refused("array of weight must be one-dimensional");
@@ -51,7 +51,7 @@ fn weights(datum: &Datum) -> Result<Weights> {
 type Rank = fn(&meridian_text::Document<'_>, &Query, &Weights, i32) -> f32;
 
 fn ranked(rank: Rank, weights: &Weights, a: &[Datum]) -> Result<Datum> {
-    let method = a.get(2).and_then(Datum::as_int).unwrap_or(0) as i32;
+    let method = a.get(2).and_then(Datum::expect_int).unwrap_or(0) as i32;
     Ok(Datum::Float4(rank(&document(&a[0]), &query(&a[1]), weights, method)))
 }
 
@@ -104,7 +104,7 @@ pub(in crate::plain) const FUNCTIONS: &[FunctionDef] = &[
     def("querytree", &[Q], Text, |_, a| tree(a)),
     def("ts_rewrite", &[Q, Q, Q], Q, |_, a| made(query(&a[0]).rewritten(&query(&a[1]), &query(&a[2])))),
     def("tsquery_phrase", &[Q, Q], Q, |_, a| phrase(a, 1)),
-    def("tsquery_phrase", &[Q, Q, Int4], Q, |_, a| phrase(a, a[2].as_int().unwrap_or(-1))),
+    def("tsquery_phrase", &[Q, Q, Int4], Q, |_, a| phrase(a, a[2].expect_int().unwrap_or(-1))),
     def("ts_rank", &[V, Q], Float4, |_, a| ranked(meridian_text::rank, &Weights::default(), a)),
     def("ts_rank", &[V, Q, Int4], Float4, |_, a| ranked(meridian_text::rank, &Weights::default(), a)),
     def("ts_rank", &[Float4Array, V, Q], Float4, |_, a| {

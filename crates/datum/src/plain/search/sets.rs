@@ -30,21 +30,21 @@ fn entries(a: &[Datum]) -> SetRows {
 fn check_parser(datum: &Datum) -> Result<()> {
     let is_known = match datum {
         Datum::Int(oid) => *oid == i64::from(PARSER),
-        other => matches!(other.as_str(), Some("default" | "pg_catalog.default")),
+        other => matches!(other.expect_str(), Some("default" | "pg_catalog.default")),
     };
     if is_known {
         return Ok(());
     }
     let message = match datum {
         Datum::Int(oid) => format!("cache lookup failed for text search parser {oid}"),
-        other => format!("text search parser \"{}\" does not exist", other.as_str().unwrap_or_default()),
+        other => format!("text search parser \"{}\" does not exist", other.expect_str().unwrap_or_default()),
     };
     Err(SqlError::new(SqlState::UNDEFINED_OBJECT, message))
 }
 
 fn parsed(a: &[Datum]) -> Result<SetRows> {
     check_parser(&a[0])?;
-    let text = a[1].as_str().expect("NULL gives no rows");
+    let text = a[1].expect_str().expect("NULL gives no rows");
     Ok(tokens(text).map(|t| vec![Datum::Int(t.kind.number().into()), Datum::from(t.text)]).collect())
 }
 
@@ -57,7 +57,7 @@ fn token_types(a: &[Datum]) -> Result<SetRows> {
 }
 
 fn debugged(config: &Configuration, text: &Datum) -> SetRows {
-    let text = text.as_str().expect("NULL gives no rows");
+    let text = text.expect_str().expect("NULL gives no rows");
     let steps = config.steps();
     let row = |token: meridian_text::Token<'_>| {
         let (_, alias, description) = Kind::ALL[token.kind.number() as usize - 1];

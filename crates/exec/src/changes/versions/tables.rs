@@ -139,7 +139,7 @@ impl PublishedTable {
         let meets = |conditions: &Conditions, row: &[Datum]| -> Result<bool> {
             let Some(conditions) = conditions else { return Ok(true) };
             for condition in conditions {
-                if Scope::of_row().datum(condition, Row::Values(row))?.as_bool() == Some(true) {
+                if Scope::of_row().datum(condition, Row::Values(row))?.expect_bool() == Some(true) {
                     return Ok(true);
                 }
             }

@@ -44,7 +44,10 @@ struct Survey<'a> {
 impl Survey<'_> {
     /// The sum of these columns of `pg_stat_all_tables`.
     fn count(&self, table: &TableDesc, columns: &[&str]) -> i64 {
-        columns.iter().filter_map(|column| self.sums.of_table(self.stmt, table.id.0, column)?.as_int()).sum()
+        columns
+            .iter()
+            .filter_map(|column| self.sums.of_table(self.stmt, table.id.0, column)?.expect_int())
+            .sum()
     }
 
     fn rows(&self, table: &TableDesc) -> i64 {

@@ -108,7 +108,7 @@ fn key_index(
     }
     let parent = survey.catalog.table(key.parent).filter(|parent| !survey.habits.locks(parent))?;
     let is_shared = layout.shared.contains(&parent.id) || parent.is_on_every_node();
-    let scans = survey.sums.of_index(survey.stmt, index.oid, "idx_scan")?.as_int()?;
+    let scans = survey.sums.of_index(survey.stmt, index.oid, "idx_scan")?.expect_int()?;
     let is_idle = scans == 0 && survey.count(table, &["n_tup_ins"]) >= MANY;
     let is_dispensable = if index.is_internal {
         is_shared || is_idle && !key.on_delete.writes() && survey.count(parent, &["n_tup_del"]) == 0

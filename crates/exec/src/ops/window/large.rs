@@ -146,7 +146,7 @@ impl Call<'_> {
             Kind::Aggregate { function, state, .. } => {
                 let args: Vec<&Column> = self.args.clone().map(|c| batch.column(c)).collect();
                 let passes = |row: &usize| {
-                    self.plan.filter.is_none() || batch.get(self.args.end, *row).as_bool() == Some(true)
+                    self.plan.filter.is_none() || batch.get(self.args.end, *row).expect_bool() == Some(true)
                 };
                 let fed: Vec<u32> = rows.filter(passes).map(|row| row as u32).collect();
                 function.update_batch(state, &args, Some(&fed), batch.len())?;
@@ -341,7 +341,7 @@ fn kind<'a>(call: &Call<'a>, first: &Batch) -> Kind<'a> {
     let reaches = until(call.plan).unwrap_or(Until::End);
     match &call.plan.function {
         WindowFunction::Lag | WindowFunction::Lead => {
-            let by = first.get(call.args.start + 1, 0).as_int();
+            let by = first.get(call.args.start + 1, 0).expect_int();
             let is_lag = matches!(call.plan.function, WindowFunction::Lag);
             let by = if is_lag { by.and_then(i64::checked_neg) } else { by };
             Kind::Shifted { by, cursor: Cursor::new(Box::new(Nothing)) }

@@ -59,7 +59,7 @@ impl Regional {
     }
 
     fn of_row<'r>(&self, row: &'r [Datum]) -> Result<&'r str> {
-        row[self.ordinal].as_str().ok_or_else(|| {
+        row[self.ordinal].expect_str().ok_or_else(|| {
             let message = format!("null value in column \"{}\" violates not-null constraint", self.name);
             SqlError::new(SqlState::NOT_NULL_VIOLATION, message).with_column(self.name.clone())
         })
@@ -125,7 +125,7 @@ impl IndexWriter {
     /// The key of a row from its primary key and its region.
     pub(super) fn located_key(&self, values: &[Datum]) -> Result<Key> {
         let regional = self.regional.as_ref().filter(|own| self.is_primary && values.len() == own.locator.1);
-        let region = regional.and_then(|regional| values[regional.locator.0].as_str());
+        let region = regional.and_then(|regional| values[regional.locator.0].expect_str());
         let lacks = || SqlError::internal(format!("a key of index \"{}\" lacks its region", self.name));
         in_region(&self.bare_key(&values[..self.own])?, region.ok_or_else(lacks)?)
     }
@@ -146,7 +146,7 @@ impl IndexWriter {
         let known: Vec<(usize, &Datum)> =
             of_key.chain(named.iter().map(|(at, value)| (*at, value))).collect();
         if let Some(told) = self.regional.as_ref().and_then(|regional| regional.told_by(&known)) {
-            regions.retain(|region| told.as_str() == Some(*region));
+            regions.retain(|region| told.expect_str() == Some(*region));
         }
         Ok(regions)
     }

@@ -42,7 +42,7 @@ pub(crate) static OWN_KEY: FunctionDef = FunctionDef {
 
 /// The code of [`OWN_KEY`].
 pub(crate) fn own_key(args: &[Datum]) -> Result<Datum> {
-    let collators = Collators { is_for_order: args[2].as_bool() == Some(true), known: parts(&args[3]) };
+    let collators = Collators { is_for_order: args[2].expect_bool() == Some(true), known: parts(&args[3]) };
     key_of_parts(&args[0], &collators.completed(&args[0], &args[1])?)
 }
 
@@ -110,7 +110,7 @@ fn first(value: &Datum) -> &Datum {
 
 impl Collators<'_> {
     fn known(&self, oid: u32) -> Option<Datum> {
-        self.known.chunks(2).find(|pair| pair[0].as_int() == Some(oid.into())).map(|pair| pair[1].clone())
+        self.known.chunks(2).find(|pair| pair[0].expect_int() == Some(oid.into())).map(|pair| pair[1].clone())
     }
 
     fn of(&self, oid: u32) -> Result<Datum> {

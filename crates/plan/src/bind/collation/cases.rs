@@ -54,7 +54,7 @@ fn is_plain(name: &str, pattern: &Datum) -> bool {
     if let Datum::Array(patterns) = pattern {
         return patterns.elements().iter().all(|pattern| is_plain(name, pattern));
     }
-    let Some(text) = pattern.as_str() else { return true };
+    let Some(text) = pattern.expect_str() else { return true };
     let heeds_case = matches!(name, "~" | "!~") && !text.starts_with("(?") && !text.starts_with("***");
     let has_escape =
         text.as_bytes().windows(2).any(|pair| pair[0] == b'\\' && pair[1].is_ascii_alphanumeric());
@@ -156,7 +156,7 @@ impl Binder<'_> {
                 && !text.cols().is_empty()
                 && value.cols().is_empty()
                 && [text, value].iter().all(|e| e.is_pure());
-            (is_cased && is_plain && cases.as_const().and_then(Datum::as_str) == Some(ASCII))
+            (is_cased && is_plain && cases.as_const().and_then(Datum::expect_str) == Some(ASCII))
                 .then(|| (function.def.name, [text.clone(), value.clone()]))
         });
         // A database whose own cases are those of ASCII has them in its indexes too.

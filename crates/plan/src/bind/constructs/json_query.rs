@@ -127,7 +127,7 @@ impl Binder<'_> {
         let variables = self.passed(phrase, written, cx)?;
         let types: Vec<(String, DataType)> =
             variables.iter().map(|(name, value)| (name.clone(), value.ty())).collect();
-        let is_stable = match path.as_const().and_then(Datum::as_str) {
+        let is_stable = match path.as_const().and_then(Datum::expect_str) {
             Some(path) => {
                 sql_json::path_needs_zone(path, &types, function)? || reads_by_settings(&query.declared)
             }

@@ -118,7 +118,7 @@ impl DdlBinder<'_> {
                 &format!("{}({subtype},{subtype})", written(function)),
                 &DataType::RegProcedure,
             )?;
-            let id = ObjectId(found.as_int().unwrap_or_default() as u32);
+            let id = ObjectId(found.expect_int().unwrap_or_default() as u32);
             if self.ctx.snapshot.object(id).is_some() {
                 self.may_use(id, meridian_catalog::Privileges::EXECUTE)?;
             }

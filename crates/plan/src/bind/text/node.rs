@@ -616,7 +616,7 @@ impl<'q> Writer<'_, 'q> {
             return self.text("NULL");
         }
         if *ty == DataType::Bool {
-            return self.text(if value.as_bool() == Some(true) { "true" } else { "false" });
+            return self.text(if value.expect_bool() == Some(true) { "true" } else { "false" });
         }
         let text = match value {
             Datum::Enum(label) => label.stored_text(),
@@ -639,7 +639,7 @@ impl<'q> Writer<'_, 'q> {
             return self.text(&text);
         }
         if *ty == DataType::RegClass
-            && let Some(oid) = value.as_int()
+            && let Some(oid) = value.expect_int()
             && let Some(mark) = self.mark_of_class(oid as u32)
         {
             return self.texts(&["'", &mark, "'"]);
