@@ -85,12 +85,13 @@ class Round:
         """The body runs once a job of the change has reached the round's stage, at the change's cue, or at its end."""
         world = self.world
         world.is_watched = True
-        self.brake(True)
+        gives_cue = world.features[self.feature].gives_cue
+        # Whole jobs run before a cue. Under `small` a page may be one row, so with brakes they would take minutes.
+        self.brake(not (gives_cue and world.plan.variants))
         # Nodes learn of a setting within a second.
         time.sleep(1)
         with self.beside_clients() as clients, ThreadPoolExecutor() as pool:
             change, jobs = pool.submit(self.change), list[tuple[str, ...]]()
-            gives_cue = world.features[self.feature].gives_cue
             while not (world.is_cued if gives_cue else jobs) and not wait([change], 0.1).done:
                 jobs = world.ask(f"SELECT kind, phase, rows_done {OPEN_JOBS} AND {self.stage}")
             wait([change], 0 if gives_cue else self.delay)
