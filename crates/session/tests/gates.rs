@@ -201,5 +201,7 @@ async fn a_stored_hyphen_in_a_path_waits_for_version_6() {
         run_block(&mut session, "CREATE TABLE t (paths ltree[])").await;
         let out = run_block(&mut session, "INSERT INTO t VALUES ('{a-b}')").await;
         assert!(out.starts_with(answer), "{out}");
+        let out = run_block(&mut session, "CREATE VIEW v AS SELECT 'a-b'::lquery AS q").await;
+        assert!(out.starts_with(if answer == "INSERT" { "CREATE" } else { answer }), "{out}");
     }
 }

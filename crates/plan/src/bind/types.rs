@@ -231,6 +231,9 @@ impl Binder<'_> {
             }
             value => value.at(position)?,
         };
+        if value.has_hyphenated_label() {
+            self.check_stored_call("a hyphen in a label of ltree", position)?;
+        }
         if let Some(findings) = &mut self.findings {
             findings.note_literal(&value, read_as);
         }
