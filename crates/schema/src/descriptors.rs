@@ -264,9 +264,12 @@ impl DdlServices {
                 continue;
             }
             let table = catalog.table(TableId(id.0)).ok_or_else(outdated_plan)?;
-            // The successor of another block's scaffold would lack its sources, and fail the check of the descriptor.
+            // The plan does not see another block's scaffold. Its successor would lack its sources, or its index a
+            // column, and fail the check of the descriptor.
+            let loses_column = own.iter().any(|(_, part)| matches!(part, Part::Column(_)));
+            let at_risk = (loses_column || table.successor.is_some()).then_some(table.id);
             let block = self.scaffolding.block.as_ref().and_then(|scaffolds| scaffolds.job());
-            crate::scaffold::wait_for_others(table.successor.as_ref().map(|_| table.id), catalog, block)?;
+            crate::scaffold::wait_for_others(at_risk, catalog, block)?;
             let mut next = table.next();
             own.iter().for_each(|(_, part)| next.remove(*part));
             for index in table.indexes.iter().filter(|i| next.index(i.id).is_none()) {

@@ -57,6 +57,21 @@ async fn a_conflicting_change_waits_and_is_planned_again() {
 }
 
 #[tokio::test]
+async fn a_cascade_to_a_column_waits_for_a_block_that_indexes_it() {
+    let (_world, mut a, mut b) = world().await;
+    run(&mut a, "create table x (id int primary key, m e)").await;
+    run(&mut a, "begin").await;
+    run(&mut a, "create index on x (m, id)").await;
+    run(&mut b, "set lock_timeout = '1ms'").await;
+    let told = run_block(&mut b, "drop type e cascade").await;
+    assert!(told.contains("ERROR 55P03"), "{told}");
+    run(&mut a, "commit").await;
+    run(&mut b, "reset lock_timeout").await;
+    run(&mut b, "drop type e cascade").await;
+    run(&mut b, "insert into x values (1)").await;
+}
+
+#[tokio::test]
 async fn a_change_that_has_timed_out_takes_no_effect() {
     let (_world, mut a, mut b) = world().await;
     run(&mut a, "begin; alter table t add a int").await;
