@@ -411,6 +411,12 @@ impl DdlServices {
             slots.check_idle(database).await?;
         }
         let changes = self.simple_changes(ddl, &catalog).await?;
+        // This catalog may be newer than the plan's.
+        if let Ddl::Drop(drop) = ddl
+            && drop.narrowed.iter().any(|t| catalog.table(t.id).is_none_or(|now| now.version != t.version))
+        {
+            return Err(meridian_exec::outdated_plan());
+        }
         let made = create::made(&changes).filter(|_| matches!(ddl, Ddl::CreateTable(_))).cloned();
         let _reserved =
             made.as_ref().map(|table| self.catalog.reserve(&catalog, NewStorage::Tables(&[table])));

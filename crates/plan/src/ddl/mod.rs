@@ -448,6 +448,8 @@ pub struct Dropped {
     pub objects: Vec<Object>,
     /// Parts of tables that stay.
     pub parts: Vec<(ObjectId, Part)>,
+    /// The tables that lose a column, as planned. In another version, more may depend on the column.
+    pub narrowed: Vec<TableRef>,
     /// The error of a drop without CASCADE that only unfinished indexes and constraints forbid. Their job may still
     /// fail, so the drop waits for their tables first. It is then planned again, or raises this.
     pub refusal: Option<meridian_datum::SqlError>,

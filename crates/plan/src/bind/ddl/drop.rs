@@ -365,8 +365,10 @@ impl DdlBinder<'_> {
             several => self.effects.notices.push(format!("drop cascades to {several} other objects")),
         }
         parts.retain(|(id, _)| !gone.contains(id));
+        let mut narrowed = Vec::new();
         for (id, _) in parts.iter().filter(|(_, part)| matches!(part, Part::Column(_))) {
             self.refuse_stored(*id, &gone)?;
+            narrowed.extend(snapshot.table(TableId(id.0)).cloned());
         }
         let mut tables: Vec<TableRef> =
             gone.iter().filter_map(|id| snapshot.table(TableId(id.0))).cloned().collect();
@@ -378,6 +380,7 @@ impl DdlBinder<'_> {
             tables,
             objects: gone.iter().filter_map(|id| snapshot.object(*id)).cloned().collect(),
             parts: parts.into_iter().collect(),
+            narrowed,
             refusal: None,
         })
     }
