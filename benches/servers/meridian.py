@@ -41,7 +41,11 @@ class Meridian(Group):
         for node in range(nodes):
             self.start_node(node)
         init = [self.binary, "init", "--host", self.at(PEERS, 0)]
-        until("init", lambda: subprocess.run(init, capture_output=True, check=False).returncode == 0)
+        try:
+            until("init", lambda: subprocess.run(init, capture_output=True, check=False).returncode == 0)
+        except TimeoutError:
+            self.print_logs()
+            raise
         self.await_nodes(nodes)
 
     def masters(self) -> list[str]:
