@@ -19,9 +19,11 @@ from works import Rows, Work
 GLANCE_SECONDS, PATIENCE_SECONDS = 0.05, 30.0
 NO_PARENT, NOT_AVAILABLE = "23503", "55P03"
 EXPECTED_STATES = {SUCCESS, SERIALIZATION, DEADLOCK, NO_PARENT, NOT_AVAILABLE}
-# Statements that share a row's lock, by a clause or through a foreign key, and those that want it for themselves.
-SHARES = re.compile(r"FOR (KEY )?SHARE|^INSERT INTO (invoice|line|note)\b")
-EXCLUDES = re.compile(r"FOR (NO KEY )?UPDATE|^UPDATE|^DELETE")
+# Statements that can share a row with a holder, each with the waiting ones that conflict with them.
+QUEUES = [
+    (re.compile(r"FOR (KEY )?SHARE|^INSERT INTO (invoice|line|note)\b"), re.compile(r"\bUPDATE\b|^DELETE")),
+    (re.compile(r"^UPDATE|FOR NO KEY UPDATE"), re.compile(r"FOR UPDATE|^DELETE")),
+]
 
 
 @dataclass
@@ -34,10 +36,10 @@ class Step:
 def may_wait_longer(expected: Statement, running: dict[int, tuple[Statement, Statement]]) -> bool:
     """Meridian asks for a row's lock before it finds the row newer or gone, and for all rows of a batch at once.
 
-    A shared lock also queues behind a writer that waits (docs/develop/isolation.md).
+    A lock that fits the holders' also queues behind a writer that waits (docs/develop/isolation.md).
     """
     others = [other.text for other, _ in running.values() if other is not expected]
-    is_queued = SHARES.search(expected.text) is not None and any(map(EXCLUDES.search, others))
+    is_queued = any(lock.search(expected.text) and any(map(rival.search, others)) for lock, rival in QUEUES)
     return expected.state in (SERIALIZATION, NO_PARENT) or is_queued or any(text.startswith("WITH") for text in others)
 
 
