@@ -86,12 +86,9 @@ pub fn salvage<'a>(
         RocksEngine::restore_wal(&data, &options).map_err(failed)?;
         let lost_writes = RocksEngine::lost_writes(&data, &options).map_err(failed)?;
         let holes = recorded_holes(&*log).map_err(failed)?;
-        let is_damaged = !holes.is_empty() || lost_writes.is_some();
+        let mut is_damaged = !holes.is_empty() || lost_writes.is_some();
         if is_damaged {
-            holes.list().iter().for_each(|hole| println!("{}", describe(hole)));
-            if !holes.is_empty() {
-                println!("{WARNING}");
-            }
+            list(&holes);
             if let Some(detail) = &lost_writes {
                 println!("{detail}\n{WARNING_OF_WRITES}");
             }
@@ -105,11 +102,23 @@ pub fn salvage<'a>(
         }
         let has_peers = names_peers(log.get(Family::Node, NODE_PEERS).map_err(failed)?);
         drop(log);
-        let has_skipped = !has_peers && skip_lost_entries(&Folder::open(unlocked)?, is_confirmed)?;
-        let done = if is_damaged || has_skipped { "given up" } else { "no keys are marked as damaged" };
+        if !has_peers {
+            let folder = Folder::open(unlocked)?;
+            // The search for lost entries reads without a fence, so no hole may be left by then.
+            is_damaged |= give_up_new_holes(&folder, is_confirmed)?;
+            is_damaged |= skip_lost_entries(&folder, is_confirmed)?;
+        }
+        let done = if is_damaged { "given up" } else { "no keys are marked as damaged" };
         println!("{done}: start the node");
         Ok(())
     })
+}
+
+fn list(holes: &Holes) {
+    holes.list().iter().for_each(|hole| println!("{}", describe(hole)));
+    if !holes.is_empty() {
+        println!("{WARNING}");
+    }
 }
 
 fn confirm(is_confirmed: bool) -> Result<(), ServerError> {
@@ -121,6 +130,21 @@ fn note_salvage(log: &dyn Engine) -> Result<(), StorageError> {
     let mut note = WriteBatch::new();
     note.put(Family::Node, NODE_SALVAGED, Vec::new());
     log.write(note, Durability::Synced)
+}
+
+/// Gives up the holes that the opening of the data has recorded. False if there are none.
+fn give_up_new_holes(folder: &Folder, is_confirmed: bool) -> Result<bool, ServerError> {
+    let failed = |error| ServerError::Storage { path: folder.path().to_path_buf(), error };
+    let holes = recorded_holes(&*folder.log).map_err(failed)?;
+    if holes.is_empty() {
+        return Ok(false);
+    }
+    list(&holes);
+    confirm(is_confirmed)?;
+    keep_remains(&folder.path().join(DATA)).map_err(failed)?;
+    note_salvage(&*folder.log).map_err(failed)?;
+    record_holes(&*folder.log, &Holes::default()).map_err(failed)?;
+    Ok(true)
 }
 
 /// Lets the shards of a lone node go on without the writes that their logs can't repeat. False if there are none.
