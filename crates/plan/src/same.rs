@@ -26,8 +26,13 @@ pub fn same_value(a: &Datum, b: &Datum) -> bool {
 }
 
 /// Whether two expressions are written alike, so that they have the same value. Volatile calls and subqueries are never
-/// the same as anything.
+/// the same as anything. An implied cast equals an explicit one, as which the text of an index has it.
 pub fn same_expr(a: &Expr, b: &Expr) -> bool {
+    alike(a, b, Also::CastContexts)
+}
+
+/// Whether one expression may be computed in place of another: they also fail alike.
+pub(crate) fn same_outcome(a: &Expr, b: &Expr) -> bool {
     alike(a, b, Also::Nothing)
 }
 
@@ -97,6 +102,7 @@ fn alike_but_for_width(a: &Expr, b: &Expr) -> Option<bool> {
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Also {
     Nothing,
+    CastContexts,
     VolatileCalls,
     VolatileCallsAndSubqueries,
     WiderTypes,
@@ -152,7 +158,9 @@ fn alike(a: &Expr, b: &Expr, also: Also) -> bool {
             E::Cast { input: y, from: g, to: u, context: d },
         ) => {
             // An explicit cast cuts a value that the others refuse.
-            let cut_alike = (*c == CastContext::Explicit) == (*d == CastContext::Explicit) || !has_length(t);
+            let cut_alike = also == Also::CastContexts
+                || (*c == CastContext::Explicit) == (*d == CastContext::Explicit)
+                || !has_length(t);
             cut_alike && f.is_identical(g) && t.is_identical(u) && same_expr(x, y)
         }
         (E::Domain { input: x, rules: r }, E::Domain { input: y, rules: s }) => {

@@ -12,7 +12,7 @@ use super::{At, Binder};
 use crate::expr::Expr;
 use crate::logical::{ColId, ColSet};
 use crate::physical::{AggregateCall, Aggregation, SortKey};
-use crate::same::{same_expr, same_form, same_item};
+use crate::same::{same_expr, same_form, same_item, same_outcome};
 
 /// The aggregates of a query level.
 #[derive(Debug, Default)]
@@ -337,10 +337,10 @@ fn replace_merged_keys(e: &mut Expr, keys: &[(ColId, Expr)], is_ungrouped: &dyn 
 
 fn same_call(a: &AggregateCall, b: &AggregateCall) -> bool {
     let same_list =
-        |x: &[Expr], y: &[Expr]| x.len() == y.len() && x.iter().zip(y).all(|(p, q)| same_expr(p, q));
+        |x: &[Expr], y: &[Expr]| x.len() == y.len() && x.iter().zip(y).all(|(p, q)| same_outcome(p, q));
     let same_filter = match (&a.filter, &b.filter) {
         (None, None) => true,
-        (Some(x), Some(y)) => same_expr(x, y),
+        (Some(x), Some(y)) => same_outcome(x, y),
         _ => false,
     };
     let same_function = match (&a.function, &b.function) {

@@ -26,7 +26,7 @@ use super::{At, Binder, BoundQuery, NamedExpr, name_of, names_of, pos, position_
 use crate::expr::Expr;
 use crate::logical::{ColId, ColSet, Order, Rel};
 use crate::parse::markers::is_empty_list;
-use crate::same::{same_expr, same_item};
+use crate::same::{same_expr, same_item, same_outcome};
 
 /// An entry of the select list.
 pub(super) struct Item {
@@ -677,7 +677,7 @@ impl Binder<'_> {
     /// Adds an expression to a projection and returns its column id. Input columns and duplicates reuse their ids. A
     /// column of an enclosing query gets a new id, so that an outer join around this query can set it to NULL.
     fn project_expr(&mut self, exprs: &mut Vec<(ColId, Expr)>, e: Expr, made: &ColSet) -> ColId {
-        if let Some((id, _)) = exprs.iter().find(|(_, known)| same_expr(known, &e)) {
+        if let Some((id, _)) = exprs.iter().find(|(_, known)| same_outcome(known, &e)) {
             return *id;
         }
         let id = match &e {
