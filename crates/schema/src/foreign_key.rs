@@ -109,6 +109,8 @@ pub(crate) async fn add_finders(services: &DdlServices, table: &mut TableDesc) -
 pub(crate) fn name_finder(table: &mut TableDesc, new: &NewIndex) -> bool {
     let is_plain = new.method == AccessMethod::Btree
         && !new.unique
+        && !new.is_constraint
+        && new.excluded.is_none()
         && new.expressions.is_empty()
         && new.storing.is_empty()
         && new.parts.iter().all(|part| part.collation.is_none() && part.class.is_none() && !part.nulls_apart)

@@ -215,3 +215,23 @@ async fn a_change_that_names_a_temporary_object_is_not_deferred() {
     jobs::settle(&world).await;
     assert!(run(s, "TABLE public.t").await.starts_with("[id | kept | more]"));
 }
+
+#[tokio::test]
+async fn the_hidden_index_of_a_foreign_key_does_not_stand_in_for_a_constraint() {
+    for (constraint, state) in [("UNIQUE (p) DEFERRABLE", "23505"), ("EXCLUDE (p WITH =)", "23P01")] {
+        for route in ROUTES {
+            let world = World::new().await;
+            let s = &mut world.session().await;
+            run(s, "CREATE TABLE p (id int PRIMARY KEY); INSERT INTO p VALUES (1)").await;
+            run(s, "CREATE TABLE t (id int PRIMARY KEY, p int REFERENCES p)").await;
+            run(s, "INSERT INTO t VALUES (1, 1), (2, 1)").await;
+            let sql = format!("ALTER TABLE t ADD {constraint}");
+            assert_eq!(change(&world, route, &sql).await.as_deref(), Some(state), "{route:?}: {sql}");
+            run(s, "DELETE FROM t WHERE id = 2").await;
+            assert_eq!(change(&world, route, &sql).await, None, "{route:?}: {sql}");
+            let out = run_block(s, "INSERT INTO t VALUES (2, 1)").await;
+            assert_eq!(state_in(&out).as_deref(), Some(state), "{route:?}: {sql}");
+            run(s, "SELECT meridian.check_table('t')").await;
+        }
+    }
+}
