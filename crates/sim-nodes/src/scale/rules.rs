@@ -157,7 +157,8 @@ pub fn shown_costs(seed: u64) -> Result<(), Violation> {
     })
 }
 
-/// Six nodes read a table by an index, first below `shards.requests_max` and then above it.
+/// Six nodes read a table by an index, first below `shards.requests_max` and then far above it. Once the table is split,
+/// followers serve most reads, and the limit counts only those of leaders.
 ///
 /// # Errors
 /// The placer spreads the light load, or not the heavy one.
@@ -169,7 +170,7 @@ pub fn placed_reads(seed: u64, planted: Planted) -> Result<(), Violation> {
         )?;
         cluster.run(
             admin,
-            "INSERT INTO post SELECT id, id % 199, '' FROM generate_series(1, 2000) id; ANALYZE post",
+            "INSERT INTO post SELECT id, id % 49, '' FROM generate_series(1, 2000) id; ANALYZE post",
         )?;
         cluster.run(admin, "SET CLUSTER SETTING placement.automatic = on")?;
         cluster.run(admin, "ALTER ROLE root SET enable_seqscan = off")?;
@@ -177,13 +178,13 @@ pub fn placed_reads(seed: u64, planted: Planted) -> Result<(), Violation> {
         let mut leaders_after = |limit: u32, seconds: usize| {
             cluster.run(admin, &format!("SET CLUSTER SETTING shards.requests_max = {limit}"))?;
             for (n, client) in (0..100 * seconds).zip(clients.iter().cycle()) {
-                let read = cluster
-                    .run(client, &format!("SELECT title FROM post WHERE author = {}", n * 73 % 199))?;
+                let read =
+                    cluster.run(client, &format!("SELECT title FROM post WHERE author = {}", n * 73 % 49))?;
                 cluster.pass(10_u64.saturating_sub(read.millis));
             }
             Ok::<_, String>(cluster.world.leaders().into_values().skip(1).collect::<BTreeSet<NodeId>>().len())
         };
-        if leaders_after(2_000, 25)? > 1 {
+        if leaders_after(8_000, 25)? > 1 {
             return Err("a light load was spread".to_owned());
         }
         if leaders_after(200, 50)? <= 3 {
