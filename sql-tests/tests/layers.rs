@@ -188,9 +188,9 @@ fn files_that_name(folder: &str, name: &str) -> Vec<String> {
 #[test]
 fn the_transaction_does_not_know_its_session() {
     assert!(!files_that_name("crates/session/src/txn", "Txn").is_empty());
-    // These two files name the variants `StatementPlan::Session` and `Effect::Session`, and not the type.
+    // These files name the variants `StatementPlan::Session` and `Effect::Session`, and not the type.
     let files = files_that_name("crates/session/src/txn", "Session");
-    assert_eq!(files, ["carry.rs", "carry.rs", "redo.rs", "redo.rs"]);
+    assert_eq!(files, ["carry.rs", "carry.rs", "redo.rs", "redo.rs", "retry.rs"]);
 }
 
 #[test]
