@@ -69,8 +69,8 @@ def instructions(profile: Path) -> int:
     return int(found[1]) if found else 0
 
 
-def count(pid: int, folder: Path, protocol: str, statement: str) -> Path:
-    """Returns the profile of the connection's thread."""
+def count(pid: int, folder: Path, protocol: str, statement: str) -> list[Path]:
+    """Returns the profiles of the threads that the connection has run on."""
     script = folder / "script.sql"
     script.write_text(f"\\set k random(1, 50)\n{statement}\n")
     pgbench = ("pgbench", "--no-vacuum", f"--protocol={protocol}", "--random-seed=1", "--file", script, URL)
@@ -80,7 +80,7 @@ def count(pid: int, folder: Path, protocol: str, statement: str) -> Path:
     call(*pgbench, "--transactions", TRANSACTIONS)
     call("callgrind_control", "--dump", pid)
     profiles = set(folder.glob("profile.*")) - earlier
-    return max((one for one in profiles if "meridian_pgwire_server" in one.read_text()), key=instructions)
+    return [one for one in profiles if "meridian_pgwire_server" in one.read_text()]
 
 
 def count_copy(pid: int, folder: Path) -> int:
@@ -107,10 +107,12 @@ def measure(binary: Path, folder: Path, profiles: Path | None) -> None:
             patiently("psql", URL, "-c", SCHEMA)
             call("callgrind_control", "--instr=on", node.pid)
             for name, (protocol, statement) in STATEMENTS.items():
-                profile = count(node.pid, folder, protocol, statement)
-                print(f"| {binary.name} | {name} | {instructions(profile) // TRANSACTIONS:,} |", flush=True)
+                threads = count(node.pid, folder, protocol, statement)
+                total = sum(map(instructions, threads))
+                print(f"| {binary.name} | {name} | {total // TRANSACTIONS:,} |", flush=True)
                 if profiles:
-                    shutil.copy(profile, profiles / f"{binary.name}.{name.replace(' ', '-')}")
+                    busiest = max(threads, key=instructions)
+                    shutil.copy(busiest, profiles / f"{binary.name}.{name.replace(' ', '-')}")
             print(f"| {binary.name} | a row of COPY | {count_copy(node.pid, folder) // COPIED_ROWS:,} |", flush=True)
         finally:
             node.kill()
