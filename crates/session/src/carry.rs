@@ -36,7 +36,7 @@ use meridian_tuning::tunable;
 use meridian_types::{Duration, Gate};
 
 use crate::client::Client;
-use crate::run::portal::Portal;
+use crate::run::portal::{Portal, PortalState};
 use crate::session::Session;
 use crate::txn::Txn;
 use crate::txn::carry::{Origin, Reading};
@@ -98,6 +98,16 @@ pub(crate) async fn end_work(session: &mut Session) {
         excuse_lateness(&mut session.txn, late_before);
     }
     release(session);
+}
+
+/// `false` if a fetch only sends rows that were read before it. An activation meanwhile cannot spoil those.
+pub(crate) fn fetch_can_be_late(txn: &Txn, portal: &Portal) -> bool {
+    txn.attempt.carry.is_running
+        || match &portal.state {
+            PortalState::New => true,
+            PortalState::Running(running) => running.is_reading() || running.has_calls_left(),
+            PortalState::Done(_) | PortalState::Failed => false,
+        }
 }
 
 /// Takes back what [`find_lateness`] has noted, if the statement has seen no row from after the activation.

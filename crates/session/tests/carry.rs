@@ -146,6 +146,28 @@ async fn a_long_result_outlives_the_drop_of_a_column() {
     assert_eq!(value(&mut tool, "select count(*) from t").await, "4");
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_change_cannot_overtake_a_fetch_of_rows_that_were_read_before() {
+    let of_routine = "do 'declare k refcursor := ''k''; begin open k for select id from t; end'";
+    let of_client = "declare k cursor for select id from t; update t set a = 20 where id = 2";
+    for (opens, statement) in [(of_routine, "fetch 2 k"), (of_routine, "close k"), (of_client, "move 2 k")] {
+        let (_world, mut tool, mut app) = begun(LEVELS[0], "rollback; create index by_a on t (a)").await;
+        run(&mut app, "begin isolation level read committed; update t set a = 10 where id = 1").await;
+        run(&mut app, opens).await;
+        // The index goes between the statement's beginning and its end.
+        let drop_index = move || {
+            let dropped = run(&mut tool, "drop index by_a");
+            tokio::task::block_in_place(|| tokio::runtime::Handle::current().block_on(dropped));
+        };
+        let drop_index = parking_lot::Mutex::new(drop_index);
+        let on_complete = Box::new(move || drop_index.lock()());
+        let mut sink = super::TextSink { on_complete: Some(on_complete), ..Default::default() };
+        app.simple_query(statement, &mut sink).await.unwrap();
+        run(&mut app, "commit").await;
+        assert_eq!(value(&mut app, "select a from t where id = 1").await, "10", "{statement}");
+    }
+}
+
 #[tokio::test]
 async fn a_carried_transaction_keeps_its_locks_through_a_rewrite() {
     let (_world, mut tool, mut app) = begun(LEVELS[0], "update t set a = 10 where id = 1").await;

@@ -138,7 +138,10 @@ impl Session {
         let (text, query) = cursor.query().clone();
         // OPEN has checked the privileges, perhaps those of a SECURITY DEFINER function's owner.
         let query = Arc::new(PlannedStatement { needs: Default::default(), ..(*query).clone() });
+        let was_running = self.txn.attempt.carry.is_running;
         let (plan, statement) = (plan_of_cursor(&query), Arc::new(self.statement(&query, Vec::new())?));
+        // OPEN has read the rows, so no schema change can overtake this statement.
+        self.txn.attempt.carry.is_running = was_running;
         let running = Running::of_cursor(statement, cursor)?;
         let prepared = Arc::new(Prepared::new(text, None, plan.clone(), true, self.client.now()));
         self.portals.insert(name, Portal::running(prepared, plan, running, Hold::Transaction));
@@ -176,7 +179,9 @@ impl Session {
         if describes && !is_move {
             sink.describe(&rows);
         }
+        let can_be_late = crate::carry::fetch_can_be_late(&self.txn, &portal);
         let fetched = self.pull(&mut portal, direction, (!is_move).then_some(&*rows), sink).await;
+        self.txn.attempt.carry.is_running &= can_be_late;
         if let (PortalState::Running(running), Some(t)) = (&portal.state, self.txn.open()) {
             t.attempt.deferred.note_portal_moved(name, running.position() as usize);
         }

@@ -253,7 +253,9 @@ impl Session {
         sink: &mut dyn ResultSink,
     ) -> Result<Flow, SqlError> {
         let mut portal = self.portals.remove(name).ok_or_else(|| unknown_portal(name))?;
+        let can_be_late = carry::fetch_can_be_late(&self.txn, &portal);
         let mut result = contained(self.send_part(name, &mut portal, max_rows, sink)).await;
+        self.txn.attempt.carry.is_running &= can_be_late;
         carry::end_work(self).await;
         if let Err(error) = result {
             result = Err(self.client.confirm_error(&self.txn, error).await);
