@@ -39,6 +39,7 @@ mod transact;
 pub mod trips;
 mod usage;
 mod view;
+mod waits;
 
 pub use buffer::{LARGE_TXN_BYTES, Layers, TXN_BYTES_MAX, WriteBuffer, check_sizes, write_bytes};
 pub use cluster::{
@@ -65,6 +66,7 @@ pub use tie::Tie;
 pub use transact::{Attempts, TransactError, transact, write_blindly};
 pub use usage::{Upkeep, Usage, Use};
 pub use view::{ReadCheck, View};
+pub use waits::WaitsFor;
 
 use std::pin::Pin;
 use std::sync::Arc;

@@ -4,10 +4,11 @@
 //! the cycle, and breaks it by asking again under wound-wait. A false alarm costs a retry and no more, so the graph
 //! need not be a consistent snapshot.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use futures::future::try_join_all;
+use meridian_kv_api::WaitsFor;
 use meridian_types::TxnId;
 use tokio::time::{Instant, sleep, timeout};
 
@@ -25,34 +26,12 @@ const PATIENCE_MAX: Duration = Duration::from_secs(60);
 
 /// The last graph that this gateway collected, and when.
 #[derive(Default)]
-pub(crate) struct Detector(tokio::sync::Mutex<Option<(Instant, Option<WaitsFor>)>>);
+pub(crate) struct Detector(tokio::sync::Mutex<Option<(Instant, Option<WaitsFor<TxnId>>)>>);
 
-struct WaitsFor(BTreeMap<TxnId, Vec<TxnId>>);
-
-impl WaitsFor {
-    fn new(edges: impl IntoIterator<Item = (TxnId, TxnId)>) -> Self {
-        let mut graph: BTreeMap<TxnId, Vec<TxnId>> = BTreeMap::new();
-        for (waiter, blocker) in edges {
-            graph.entry(waiter).or_default().push(blocker);
-        }
-        WaitsFor(graph)
-    }
-
-    fn blockers(&self, txn: TxnId) -> impl Iterator<Item = TxnId> {
-        self.0.get(&txn).into_iter().flatten().copied()
-    }
-
-    /// `true` if `txn` waits for a younger transaction that, directly or not, waits for `txn`.
-    fn must_wound(&self, txn: TxnId) -> bool {
-        let mut pending: Vec<TxnId> = self.blockers(txn).filter(|other| txn.is_older_than(other)).collect();
-        let mut reached = BTreeSet::new();
-        while let Some(next) = pending.pop() {
-            if reached.insert(next) {
-                pending.extend(self.blockers(next));
-            }
-        }
-        reached.contains(&txn)
-    }
+/// `true` if `txn` waits for a younger transaction that, directly or not, waits for `txn`.
+fn must_wound(graph: &WaitsFor<TxnId>, txn: TxnId) -> bool {
+    let deadlock = graph.deadlock_of(txn);
+    graph.blockers(txn).iter().any(|other| txn.is_older_than(other) && deadlock.contains(other))
 }
 
 impl Core {
@@ -75,11 +54,11 @@ impl Core {
             let graph = self.collect_waits().await;
             *last = Some((Instant::now(), graph));
         }
-        last.as_ref().and_then(|(_, graph)| graph.as_ref()).is_none_or(|graph| graph.must_wound(txn))
+        last.as_ref().and_then(|(_, graph)| graph.as_ref()).is_none_or(|graph| must_wound(graph, txn))
     }
 
     /// `None` if a live node does not report, as one of an earlier release does not.
-    async fn collect_waits(&self) -> Option<WaitsFor> {
+    async fn collect_waits(&self) -> Option<WaitsFor<TxnId>> {
         let admin = self.admin.get()?;
         let mut nodes: BTreeSet<_> =
             self.router.nodes().into_iter().filter(|n| self.client.is_live(*n)).collect();
@@ -100,7 +79,7 @@ mod tests {
     fn wounders(edges: &[(u64, u64)]) -> Vec<u64> {
         let txn = |n| TxnId { first_start: Timestamp::from_nanos(n), node: NodeId::new(1), seq: n };
         let graph = WaitsFor::new(edges.iter().map(|(waiter, blocker)| (txn(*waiter), txn(*blocker))));
-        (1..=4).filter(|n| graph.must_wound(txn(*n))).collect()
+        (1..=4).filter(|n| must_wound(&graph, txn(*n))).collect()
     }
 
     #[test]

@@ -292,6 +292,31 @@ async fn a_circle_is_broken() {
     assert!(!first.await.unwrap().contains("ERROR"));
 }
 
+#[tokio::test]
+async fn a_session_that_queues_beside_a_circle_is_no_victim() {
+    let world = World::new().await;
+    let (mut a, mut b) = (world.session().await, world.session().await);
+    let (mut bystander, mut observer) = (world.session().await, world.session().await);
+    run(&mut a, "select pg_advisory_lock(1)").await;
+    run(&mut b, "select pg_advisory_lock(2)").await;
+    let queued =
+        tokio::spawn(async move { run_block(&mut bystander, "select pg_advisory_xact_lock(1)").await });
+    while !shown(&mut observer).await.contains("ExclusiveLock | f") {
+        tokio::task::yield_now().await;
+    }
+    let first = tokio::spawn(async move {
+        let taken = run_block(&mut a, "select pg_advisory_lock(2)").await;
+        run(&mut a, "select pg_advisory_unlock_all()").await;
+        taken
+    });
+    assert!(run_block(&mut b, "select pg_advisory_lock(1)").await.contains("40P01"));
+    run(&mut b, "select pg_advisory_unlock_all()").await;
+    for other in [first, queued] {
+        let answer = other.await.unwrap();
+        assert!(!answer.contains("ERROR"), "{answer}");
+    }
+}
+
 async fn lock_named(world: &World, n: i64) -> AdvisoryKey {
     let catalog = world.factory.services().catalog.acquire().await.unwrap();
     let database = catalog.snapshot().database("defaultdb").unwrap().id;

@@ -20,7 +20,7 @@ mod codec;
 #[cfg(test)]
 mod tests;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use bytes::Bytes;
 use meridian_types::{NodeId, Timestamp};
@@ -174,31 +174,6 @@ impl AdvisoryLock {
         };
         self.requests.iter().enumerate().filter(before).map(|(_, r)| r)
     }
-}
-
-/// Whether an owner waits in a circle, and is the one that has to give up: the greatest of those in it. Everybody who looks
-/// at the same locks comes to the same answer.
-pub fn must_give_up<'a>(owner: LockOwner, locks: impl IntoIterator<Item = &'a AdvisoryLock>) -> bool {
-    let mut waits: BTreeMap<LockOwner, BTreeSet<LockOwner>> = BTreeMap::new();
-    for lock in locks {
-        for (at, request) in lock.requests.iter().enumerate().filter(|(_, r)| !r.is_granted) {
-            waits.entry(request.owner).or_default().extend(lock.in_the_way(at).map(|r| r.owner));
-        }
-    }
-    // Through owners that are not greater, back to itself: then a circle exists of which it is the greatest.
-    let mut seen = BTreeSet::new();
-    let mut next = vec![owner];
-    while let Some(one) = next.pop() {
-        for other in waits.get(&one).into_iter().flatten().filter(|o| **o <= owner) {
-            if *other == owner {
-                return true;
-            }
-            if seen.insert(*other) {
-                next.push(*other);
-            }
-        }
-    }
-    false
 }
 
 /// A holder's lease as a row.

@@ -74,20 +74,6 @@ fn what_belongs_to_a_dead_node_is_forgotten() {
 }
 
 #[test]
-fn the_greatest_in_a_circle_gives_up() {
-    let (mut one, mut two) = (AdvisoryLock::default(), AdvisoryLock::default());
-    assert!(ask(&mut one, A, true) && ask(&mut two, B, true));
-    assert!(!ask(&mut one, B, true));
-    let locks = [one.clone(), two.clone()];
-    assert!(!must_give_up(owner(2, 1), &locks), "A does not wait");
-    assert!(!ask(&mut two, A, true) && !ask(&mut two, C, true));
-    let locks = [one, two];
-    assert!(must_give_up(owner(2, 1), &locks));
-    assert!(!must_give_up(owner(1, 1), &locks), "the other one does");
-    assert!(!must_give_up(owner(2, 2), &locks), "it waits for the circle, and is not in it");
-}
-
-#[test]
 fn records_are_read_as_they_were_written() {
     let mut lock = AdvisoryLock::default();
     ask(&mut lock, A, false);

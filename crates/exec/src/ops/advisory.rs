@@ -59,9 +59,9 @@ pub(super) struct Advisory {
     pub(super) pid: i32,
     is_exclusive: bool,
     pub(super) is_granted: bool,
-    /// The pids of the sessions that it waits for: holders, and those before it in the queue.
-    pub(super) blockers: Vec<i32>,
-    owner: LockOwner,
+    /// The requests that it waits for: granted ones, and those before it in the queue.
+    pub(super) blockers: Vec<LockRequest>,
+    pub(super) owner: LockOwner,
 }
 
 impl Advisory {
@@ -102,7 +102,7 @@ pub(super) async fn requests(stmt: &Statement) -> Result<Vec<Advisory>> {
         let Ok(SystemKey::AdvisoryLock(key)) = SystemKey::decode(key.as_bytes()) else { continue };
         let lock = AdvisoryLock::decode(Some(&row)).map_err(|e| SqlError::internal(e.to_string()))?;
         for r in lock.requests().iter().filter(|r| has_lease(r)) {
-            let blockers = lock.blockers(r).into_iter().filter(has_lease).map(|other| other.pid).collect();
+            let blockers = lock.blockers(r).into_iter().filter(has_lease).collect();
             out.push(Advisory {
                 key,
                 pid: r.pid,

@@ -60,6 +60,7 @@ mod table_function;
 mod table_statistics;
 mod twins;
 mod virtual_scan;
+pub(crate) mod waits;
 mod window;
 
 use std::sync::Arc;

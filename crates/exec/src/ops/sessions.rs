@@ -4,13 +4,11 @@ use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 use std::time::Duration;
 
-use async_trait::boxed;
 use meridian_catalog::{Authority, CatalogSnapshot, Claims, DatabaseId, TableRef};
 use meridian_datum::{ArrayValue, DataType, Datum, Result, SqlError, SqlState};
 use meridian_introspection::CatalogFunction;
 use meridian_keys::family;
-use meridian_kv_api::{Awaited, LockInfo, SessionStatus, Signal, txn_name};
-use meridian_types::TxnId;
+use meridian_kv_api::{Awaited, LockInfo, SessionStatus, Signal};
 use tokio::time::Instant;
 
 use super::advisory::{self, Advisory};
@@ -23,15 +21,15 @@ const LOOK: Duration = Duration::from_millis(20);
 type Rows = Vec<Vec<Datum>>;
 
 /// Locks of rows and advisory locks at one moment, or about one: the nodes are asked one by one.
-struct Locks {
-    rows: Vec<LockInfo>,
-    advisory: Vec<Advisory>,
+pub(super) struct Locks {
+    pub(super) rows: Vec<LockInfo>,
+    pub(super) advisory: Vec<Advisory>,
     /// The transactions that clients have prepared. Read only if a transaction waits.
     prepared: Vec<String>,
 }
 
 impl Locks {
-    async fn read(stmt: &Statement) -> Result<Self> {
+    pub(super) async fn read(stmt: &Statement) -> Result<Self> {
         let rows = stmt.wait(stmt.cluster.locks()).await?;
         let mut prepared = Vec::new();
         if rows.iter().any(|lock| !lock.granted) {
@@ -42,7 +40,7 @@ impl Locks {
 
     /// The transactions whose locks are in the way of one that waits. Where there are none, it waits in a queue behind
     /// others that want a lock which conflicts with its own.
-    fn in_the_way_of(&self, txn: &str) -> BTreeSet<&str> {
+    pub(super) fn in_the_way_of(&self, txn: &str) -> BTreeSet<&str> {
         let waits: Vec<&LockInfo> =
             self.rows.iter().filter(|lock| !lock.granted && lock.txn == txn).collect();
         let conflicting = |granted: bool| -> BTreeSet<&str> {
@@ -59,7 +57,7 @@ impl Locks {
         let holders = session.txn.as_deref().map(|txn| self.in_the_way_of(txn)).unwrap_or_default();
         let of_rows = all.iter().filter(|s| s.txn.as_deref().is_some_and(|txn| holders.contains(txn)));
         let waits = self.advisory.iter().filter(|lock| !lock.is_granted && lock.pid == session.pid);
-        let of_advisory = waits.flat_map(|wanted| wanted.blockers.iter().copied());
+        let of_advisory = waits.flat_map(|wanted| wanted.blockers.iter().map(|other| other.pid));
         // As in PostgreSQL, 0 stands for a prepared transaction.
         let of_prepared = self.prepared.iter().any(|txn| holders.contains(txn.as_str())).then_some(0);
         of_rows
@@ -68,24 +66,6 @@ impl Locks {
             .chain(of_prepared)
             .chain(session.waits_for.iter().copied())
             .collect()
-    }
-
-    /// A session's own pid, and those of the sessions that wait for it or for `txn`, directly or through others.
-    fn behind(&self, pid: i32, txn: Option<TxnId>, all: &[SessionStatus]) -> BTreeSet<i32> {
-        let txn = txn.map(txn_name);
-        let waits_for_txn = |session: &&SessionStatus| {
-            let pair = session.txn.as_deref().zip(txn.as_deref());
-            pair.is_some_and(|(waiter, holder)| self.in_the_way_of(waiter).contains(holder))
-        };
-        let mut behind: BTreeSet<i32> = all.iter().filter(waits_for_txn).map(|session| session.pid).collect();
-        // An adopted job has no session. Its pid is 0, which among blockers stands for a prepared transaction.
-        behind.extend(Some(pid).filter(|pid| *pid != 0));
-        let mut others: Vec<_> =
-            all.iter().map(|session| (session.pid, self.blocking(session, all))).collect();
-        while let Some(at) = others.iter().position(|(_, blockers)| !blockers.is_disjoint(&behind)) {
-            behind.insert(others.swap_remove(at).0);
-        }
-        behind
     }
 
     /// What a session waits for, as `pg_stat_activity` names it.
@@ -140,28 +120,6 @@ pub(super) async fn waiting_changes(stmt: &Statement) -> Result<Vec<(SessionStat
         (s.clone(), Datum::Array(Arc::new(ArrayValue::new(DataType::Int4, pids))))
     };
     Ok(all.iter().filter(waits).map(with_pids).collect())
-}
-
-/// The pids of the sessions that wait for this one or for `txn`, directly or through others.
-///
-/// # Errors
-/// The nodes cannot be asked, or the statement is cancelled.
-#[boxed]
-pub async fn sessions_behind(stmt: &Statement, txn: Option<TxnId>) -> Result<BTreeSet<i32>> {
-    let (all, locks) = (sessions(stmt).await?, Locks::read(stmt).await?);
-    Ok(locks.behind(stmt.session.backend_pid(), txn, &all))
-}
-
-/// `true` if the statement's session waits for one that waits for it, through locks of rows or tables or advisory ones.
-/// The nodes are asked one by one, so only a second search confirms a deadlock.
-///
-/// # Errors
-/// The nodes cannot be asked, or the statement is cancelled.
-#[boxed]
-pub async fn is_deadlocked(stmt: &Statement) -> Result<bool> {
-    let (all, locks, pid) = (sessions(stmt).await?, Locks::read(stmt).await?, stmt.session.backend_pid());
-    let Some(own) = all.iter().find(|session| session.pid == pid && pid != 0) else { return Ok(false) };
-    Ok(!locks.blocking(own, &all).is_disjoint(&locks.behind(pid, stmt.txn.id(), &all)))
 }
 
 /// Which session has which transaction open.

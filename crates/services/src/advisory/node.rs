@@ -8,7 +8,7 @@ use bytes::Bytes;
 use futures::future::join_all;
 use meridian_catalog::CatalogCache;
 use meridian_catalog::advisory::{
-    AdvisoryLock, Holder, LockOwner, LockRequest, UnreadableLock, decode_lease, encode_lease, must_give_up,
+    AdvisoryLock, Holder, LockOwner, LockRequest, UnreadableLock, decode_lease, encode_lease,
 };
 use meridian_keys::{AdvisoryKey, SystemKey};
 use meridian_kv_api::{
@@ -323,14 +323,6 @@ impl NodeLocks {
         let txn = self.kv.begin_read_only(options);
         let row = txn.get(SystemKey::AdvisoryLock(key).encode(), Locking::SHARED).await?;
         Ok(AdvisoryLock::decode(row.as_deref()).map_err(corrupt)?.grants(request))
-    }
-
-    /// Whether a session waits in a circle of which it is the one to give up.
-    pub(super) async fn must_give_up(&self, owner: LockOwner) -> Result<bool, KvError> {
-        let mut seen = self.look().await?;
-        let alive: BTreeSet<Key> = seen.alive(self.kv.now()?.earliest()).into_iter().cloned().collect();
-        seen.locks.iter_mut().for_each(|(_, lock)| lock.retain(|holder| alive.contains(&lease_key(holder))));
-        Ok(must_give_up(owner, seen.locks.iter().map(|(_, lock)| lock)))
     }
 
     /// Extends the lease while there are sessions with locks, and gives up what is left.

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use meridian_catalog::advisory::{LockOwner, LockRequest};
 use meridian_datum::{SqlError, SqlState};
-use meridian_exec::{Statement, is_deadlocked, sql_error};
+use meridian_exec::{Statement, is_victim, sql_error};
 use meridian_keys::AdvisoryKey;
 use meridian_kv_api::KvError;
 use meridian_types::Timestamp;
@@ -302,8 +302,6 @@ impl SessionLocks {
         stmt: &Statement,
     ) -> Result<bool, SqlError> {
         let (begun, mut is_suspect) = (Instant::now(), false);
-        // In a cycle with other kinds of lock, some session holds one of those while it waits for an advisory lock.
-        let holds_others = stmt.deferred.footprint(|own| own.may_hold_locks || own.table_locks > 0);
         loop {
             match self.node.request(key, request, waits, incarnation.lease_end()).await {
                 Ok(is_granted) if is_granted || !waits => return Ok(is_granted),
@@ -330,11 +328,8 @@ impl SessionLocks {
             if is_granted && self.node.is_far() {
                 return Ok(true);
             }
-            if matches!(self.node.must_give_up(request.owner).await, Ok(true)) {
-                return Err(deadlock());
-            }
-            let is_in_cycle = holds_others && !is_granted && matches!(is_deadlocked(stmt).await, Ok(true));
-            if std::mem::replace(&mut is_suspect, is_in_cycle) && is_in_cycle {
+            let must_yield = !is_granted && matches!(is_victim(stmt, request.owner).await, Ok(true));
+            if std::mem::replace(&mut is_suspect, must_yield) && must_yield {
                 return Err(deadlock());
             }
         }
