@@ -111,12 +111,14 @@ class Oracle(Side):
 class Follower(Side):
     def __init__(self, urls: list[str]) -> None:
         super().__init__(urls)
-        self.bully = psycopg.connect(urls[0], autocommit=True, prepare_threshold=None)
+        self.observer.execute("CREATE ROLE bully LOGIN SUPERUSER")
+        self.observer.execute("ALTER ROLE bully SET priority = high")
+        self.bully = psycopg.connect(urls[0], user="bully", autocommit=True, prepare_threshold=None)
         self.bully.execute("SET lock_timeout = '1s'; SET transparent_retries = off")
         self.has_lost_locks = False
 
     def take_locks_away(self) -> None:
-        """An older SERIALIZABLE transaction wounds the holders of the rows that it locks."""
+        """An older SERIALIZABLE transaction of high priority wounds the holders of the rows that it locks."""
         self.has_lost_locks = True
         try:
             for table in "account", "note", "stock", "counter":

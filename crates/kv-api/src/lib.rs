@@ -276,6 +276,9 @@ pub struct ReadWriteOptions {
     pub takes_votes: bool,
     /// Shifts the age of a first attempt.
     pub priority: meridian_types::Priority,
+    /// It is a session's transaction, so the [search for deadlocks](WaitsFor) knows the sessions that wait for it. Its
+    /// reads then wound a transaction below SERIALIZABLE only in a deadlock, however long they wait.
+    pub has_session: bool,
 }
 
 /// The isolation of a read-write transaction's plain reads, which are those with [`ReadLock::None`].

@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use futures::future::try_join_all;
 use meridian_kv_api::WaitsFor;
+use meridian_shard::WaitPolicy;
 use meridian_types::TxnId;
 use tokio::time::{Instant, sleep, timeout};
 
@@ -21,7 +22,8 @@ const PAUSE_MAX: Duration = Duration::from_secs(1);
 /// How long the nodes may take to report their edges.
 const REPORT_WITHIN: Duration = Duration::from_secs(5);
 
-/// A longer wait counts as a deadlock, because the graph lacks the waits for advisory locks.
+/// A longer wait of a job counts as a deadlock, because no graph shows the sessions that wait for the job. The same holds
+/// for sessions below cluster version 6, whose nodes may not search the waits for advisory locks.
 const PATIENCE_MAX: Duration = Duration::from_secs(60);
 
 /// The last graph that this gateway collected, and when.
@@ -36,9 +38,11 @@ fn must_wound(graph: &WaitsFor<TxnId>, txn: TxnId) -> bool {
 
 impl Core {
     /// Resolves once `txn`, which waits for a lock, should wound its holder.
-    pub(crate) async fn deadlock_of(&self, txn: TxnId) {
-        let (until, mut pause) = (Instant::now() + PATIENCE_MAX, PAUSE_MIN);
-        while Instant::now() < until {
+    pub(crate) async fn deadlock_of(&self, txn: TxnId, wait: WaitPolicy, is_unlimited: bool) {
+        // Most waits of a sparing read are for older transactions or for a far leader, and need no search.
+        let mut pause = if wait == WaitPolicy::Sparing { PAUSE_MAX } else { PAUSE_MIN };
+        let until = Instant::now() + PATIENCE_MAX;
+        while is_unlimited || Instant::now() < until {
             sleep(pause).await;
             // Boxed, because this future is part of every locking read.
             if Box::pin(self.must_wound(txn)).await {

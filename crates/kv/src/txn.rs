@@ -162,6 +162,8 @@ pub(crate) struct Txn {
     keeps_age: bool,
     /// Below SERIALIZABLE a transaction waits for younger lock holders, because clients there seldom retry.
     is_patient: bool,
+    /// See [`ReadWriteOptions::has_session`].
+    has_session: bool,
     /// The current statement has met a deadlock, and wounds after all.
     is_deadlocked: AtomicBool,
     pub(crate) voting: votes::Voting,
@@ -181,9 +183,10 @@ pub(crate) struct Txn {
 
 impl Txn {
     pub(crate) fn begin(core: Arc<Core>, options: ReadWriteOptions, epoch: Option<u64>) -> Self {
+        let is_patient = matches!(options.reads, Reads::Snapshot | Reads::Statement);
         let id = core.next_id(options.retry_of).map(|id| match options.retry_of {
             Some(_) => id,
-            None => TxnId { first_start: options.priority.age(id.first_start), ..id },
+            None => TxnId { first_start: options.priority.age(id.first_start), ..id }.spared_if(is_patient),
         });
         let unborn = || KvError::Unavailable { detail: "the node can't bound its clock".into() };
         let voting = votes::Voting::new(&core, options);
@@ -211,13 +214,13 @@ impl Txn {
         }
         let live = LiveTxn::new(state, options.priority);
         let keeps_age = options.retry_of.is_some() || options.reads == Reads::Locked;
-        let is_patient = matches!(options.reads, Reads::Snapshot | Reads::Statement);
         Txn {
             core,
             id,
             live,
             keeps_age,
             is_patient,
+            has_session: options.has_session,
             is_deadlocked: AtomicBool::new(false),
             voting,
             series: Series::default(),
@@ -247,7 +250,10 @@ impl Txn {
         *self.live.aged.get_or_init(|| {
             let begun = self.begun_id();
             let now = if self.keeps_age { None } else { self.core.next_id(None) };
-            now.map_or(begun, |now| TxnId { first_start: self.live.priority.age(now.first_start), ..begun })
+            now.map_or(begun, |now| {
+                TxnId { first_start: self.live.priority.age(now.first_start), ..begun }
+                    .spared_if(self.is_patient)
+            })
         })
     }
 

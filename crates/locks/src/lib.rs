@@ -36,7 +36,8 @@
 //! it. A role's [priority](meridian_types::Priority::age) shifts the age of its transactions, and needs no rule here.
 //!
 //! [`Discipline::Patient`] is `WoundWait` without the wound. Its waits for younger holders can close a cycle, which the
-//! requester finds through [`LockTable::waits_for`].
+//! requester finds through [`LockTable::waits_for`]. [`Discipline::Sparing`] is patient only with transactions below
+//! SERIALIZABLE.
 //!
 //! A holder that asks for more on a key, by a stronger mode or by a span, passes the patient waiters for that key. They
 //! may wait for it, so queuing behind them would be a deadlock.

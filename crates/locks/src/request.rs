@@ -89,11 +89,20 @@ pub enum Discipline {
     WoundWait,
     /// Waits for the younger too. The requester must detect deadlocks, and then ask again under `WoundWait`.
     Patient,
+    /// `Patient` towards [spared](TxnId::is_spared) transactions, and `WoundWait` towards others.
+    Sparing,
     /// Neither waits nor wounds.
     NoWait,
     /// Never waits for an unpinned holder, because the requester may already be prepared at another shard. A grant pins
     /// the requester.
     Prepare,
+}
+
+impl Discipline {
+    /// True if the requester waits for `other`, whichever is older.
+    pub(crate) fn is_patient_with(self, other: &TxnId) -> bool {
+        self == Discipline::Patient || (self == Discipline::Sparing && other.is_spared())
+    }
 }
 
 /// The answer to a request.

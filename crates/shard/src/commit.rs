@@ -232,6 +232,7 @@ impl Replica {
                 let discipline = match wait {
                     WaitPolicy::Wait => Discipline::WoundWait,
                     WaitPolicy::Patient => Discipline::Patient,
+                    WaitPolicy::Sparing => Discipline::Sparing,
                     WaitPolicy::NoWait => Discipline::NoWait,
                     WaitPolicy::SkipLocked { .. } => return None,
                 };

@@ -272,7 +272,10 @@ impl Replica {
     ) -> Option<Work> {
         if !matches!(
             work,
-            Work::Read { wait: WaitPolicy::Wait | WaitPolicy::Patient | WaitPolicy::NoWait, .. }
+            Work::Read {
+                wait: WaitPolicy::Wait | WaitPolicy::Patient | WaitPolicy::Sparing | WaitPolicy::NoWait,
+                ..
+            }
         ) {
             return Some(work);
         }
@@ -346,7 +349,8 @@ impl Replica {
         let leader = self.leader_mut();
         let is_pinned =
             leader.txns.get(&load).is_some_and(|t| t.phase != Phase::Active) || leader.locks.is_pinned(&load);
-        let is_patient = matches!(work, Work::Read { wait: WaitPolicy::Patient, .. });
+        let is_patient = matches!(work, Work::Read { wait: WaitPolicy::Patient, .. })
+            || (load.is_spared() && matches!(work, Work::Read { wait: WaitPolicy::Sparing, .. }));
         if !is_pinned && !is_patient && me.is_older_than(&load) {
             self.drop_txn_for(load, AbortReason::Wounded { by: me, key: None }, cx);
             return self.restart(id, work, deadline, cx);

@@ -199,7 +199,7 @@ impl Replica {
     pub(crate) fn awaited_release(&self, request: &Request) -> Option<Slot> {
         let Request::Read { mode: ReadMode::Locking { wait, .. }, ops } = request else { return None };
         let concluded = match wait {
-            WaitPolicy::Wait | WaitPolicy::Patient => return None,
+            WaitPolicy::Wait | WaitPolicy::Patient | WaitPolicy::Sparing => return None,
             WaitPolicy::NoWait => None,
             WaitPolicy::SkipLocked { .. } => self.last_concluded(ops),
         };

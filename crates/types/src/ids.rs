@@ -132,6 +132,20 @@ impl TxnId {
         self.first_start == Timestamp::ZERO
     }
 
+    /// The id of a transaction that [is spared](TxnId::is_spared), or of one that is not. Its age moves by a nanosecond
+    /// at most.
+    #[must_use]
+    pub fn spared_if(self, is_spared: bool) -> TxnId {
+        let nanos = (self.first_start.as_nanos() & !1) | u64::from(is_spared);
+        TxnId { first_start: Timestamp::from_nanos(nanos), ..self }
+    }
+
+    /// True for a transaction below SERIALIZABLE, which a client's read wounds only in a deadlock. The lowest bit of the
+    /// age says so, because the id goes wherever the locks go: to new leaders, into loads and into retries.
+    pub fn is_spared(&self) -> bool {
+        self.first_start.as_nanos() & 1 == 1
+    }
+
     /// True when `self` has priority over `other` under wound-wait. Total: ties break by gateway and sequence.
     pub fn is_older_than(&self, other: &TxnId) -> bool {
         self < other

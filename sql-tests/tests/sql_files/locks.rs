@@ -51,6 +51,29 @@ fn code(outcome: Result<(), Error>) -> String {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn serializable_wounds_a_weaker_transaction_only_in_a_deadlock() {
+    let (cluster, admin) = cluster("spared").await;
+    // Both are at one node, so that their ages are of one clock.
+    let ((old, old_pid), (weak, weak_pid)) = (session(&cluster, 1).await, session(&cluster, 1).await);
+    weak.batch_execute("SET transparent_retries = off").await.unwrap();
+    for (rest, expected) in [("COMMIT", None), ("UPDATE t SET n = 0 WHERE id = 1; COMMIT", Some("40001"))] {
+        old.batch_execute("BEGIN ISOLATION LEVEL SERIALIZABLE; UPDATE t SET n = 1 WHERE id = 1")
+            .await
+            .unwrap();
+        weak.batch_execute(
+            "BEGIN ISOLATION LEVEL READ COMMITTED; SELECT FROM t WHERE id = 2 FOR UPDATE NOWAIT",
+        )
+        .await
+        .unwrap();
+        let waiting = send(&old, "UPDATE t SET n = 1 WHERE id = 2; COMMIT");
+        waits_for(&admin, old_pid, weak_pid).await;
+        let outcome = weak.batch_execute(rest).await;
+        assert_eq!(outcome.as_ref().err().map(|error| error.code().unwrap().code()), expected);
+        waiting.await.unwrap().unwrap();
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_transaction_that_has_only_read_takes_no_lock_from_another() {
     let (cluster, admin) = cluster("first-lock").await;
     // Both are at one node, so that their ages are of one clock.

@@ -11,7 +11,7 @@ use meridian_shard::{
     WaitPolicy,
 };
 use meridian_tuning::shortcut;
-use meridian_types::{Gate, Key, Timestamp};
+use meridian_types::{Gate, Key, Priority, Timestamp};
 use tokio::time::Instant;
 
 use super::Txn;
@@ -49,8 +49,10 @@ impl Txn {
         let id = self.open_id();
         let is_patient = self.is_patient || id.first_start == PRECEDENCE || self.voting.is_patient();
         let wait = match locking.wait {
-            LockWait::Wait if is_patient && !self.is_deadlocked.load(Ordering::Relaxed) => {
-                WaitPolicy::Patient
+            LockWait::Wait if self.is_deadlocked.load(Ordering::Relaxed) => WaitPolicy::Wait,
+            LockWait::Wait if is_patient => WaitPolicy::Patient,
+            LockWait::Wait if self.waits_without_limit() && self.live.priority != Priority::High => {
+                WaitPolicy::Sparing
             }
             LockWait::Wait => WaitPolicy::Wait,
             LockWait::NoWait => WaitPolicy::NoWait,
@@ -60,12 +62,17 @@ impl Txn {
         ReadMode::Locking { txn: TxnRef { id, registration }, mode, wait, below_layer }
     }
 
+    fn waits_without_limit(&self) -> bool {
+        self.has_session && self.core.is_open(Gate::Replication6)
+    }
+
     /// Resolves if a read in `mode` is part of a deadlock. The caller then sends it again, and it wounds.
     async fn deadlock(&self, mode: ReadMode) {
-        let ReadMode::Locking { txn, wait: WaitPolicy::Patient, .. } = mode else {
+        let ReadMode::Locking { txn, wait: wait @ (WaitPolicy::Patient | WaitPolicy::Sparing), .. } = mode
+        else {
             return std::future::pending().await;
         };
-        self.core.deadlock_of(txn.id).await;
+        self.core.deadlock_of(txn.id, wait, self.waits_without_limit()).await;
         self.is_deadlocked.store(true, Ordering::Relaxed);
     }
 

@@ -106,7 +106,10 @@ impl LockTable {
                 continue;
             }
             let pinned = self.owners.get(holder).is_some_and(|o| o.pinned);
-            if pinned || matches!(verdict.discipline, Discipline::NoWait | Discipline::Patient) {
+            if pinned
+                || verdict.discipline == Discipline::NoWait
+                || verdict.discipline.is_patient_with(holder)
+            {
                 verdict.wait = true;
             } else if verdict.requester.is_older_than(holder) {
                 if !verdict.wounds.contains(holder) {
@@ -131,7 +134,7 @@ impl LockTable {
             let mode = waiter.need().mode;
             let is_rival = if certifies { mode == Mode::Proof } else { mode.conflicts(need.mode) };
             let passes = || {
-                waiter.discipline == Discipline::Patient
+                waiter.discipline.is_patient_with(txn)
                     && !certifies
                     && self.passes(txn, &need.target, waiter.need())
             };

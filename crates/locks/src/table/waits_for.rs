@@ -3,7 +3,7 @@
 use meridian_types::TxnId;
 
 use super::LockTable;
-use crate::request::{Discipline, Mode, Target, Ticket, overlaps};
+use crate::request::{Mode, Target, Ticket, overlaps};
 use crate::segments::Holders;
 
 impl LockTable {
@@ -20,7 +20,7 @@ impl LockTable {
             let certifies = self.certifies(&txn, need);
             let is_upgrade = self.is_holder(&txn, &need.target);
             for (&(older, _), ahead) in self.waiters.range(..(txn, Ticket(0))).rev() {
-                let may_pass = is_upgrade && !certifies && ahead.discipline == Discipline::Patient;
+                let may_pass = is_upgrade && !certifies && ahead.discipline.is_patient_with(&txn);
                 let ahead = ahead.need();
                 let is_rival =
                     if certifies { ahead.mode == Mode::Proof } else { ahead.mode.conflicts(need.mode) };

@@ -108,6 +108,7 @@ fn requests() -> Vec<Request> {
         read(ReadMode::At(ts(77))),
         read(locking(LockMode::Shared, WaitPolicy::Wait)),
         read(locking(LockMode::Exclusive, WaitPolicy::Patient)),
+        read(locking(LockMode::Exclusive, WaitPolicy::Sparing)),
         Request::WithLocks(Box::new(Request::TransferLeader { to: NodeId::new(2) })),
         Request::FollowLocks { id: txn_id(), known: Some(GroupId::new(9)) },
         Request::WhenQuiet(Box::new(Request::TransferLeader { to: NodeId::new(2) })),

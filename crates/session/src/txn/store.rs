@@ -173,6 +173,7 @@ impl Txn {
                 pinned: self.modes.pinned,
                 takes_votes,
                 priority: effective.priority,
+                has_session: true,
             });
             kv.limit_bytes(cluster.transaction_bytes_max());
             kv

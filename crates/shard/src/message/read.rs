@@ -26,6 +26,9 @@ pub enum WaitPolicy {
     Wait,
     /// Wait for younger holders too. The gateway detects deadlocks (docs/decisions/0068).
     Patient,
+    /// `Patient` towards holders below SERIALIZABLE, and `Wait` towards others. Needs `Gate::Replication6`, because
+    /// older gateways do not mark their ids.
+    Sparing,
     /// Answer [`ShardError::WouldBlock`](super::ShardError::WouldBlock) (SELECT ... FOR UPDATE NOWAIT).
     NoWait,
     /// Leave locked rows out of the result (SKIP LOCKED).

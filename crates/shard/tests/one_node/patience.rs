@@ -28,6 +28,25 @@ fn a_patient_read_waits_for_a_younger_holder() {
 }
 
 #[test]
+fn a_sparing_read_wounds_only_a_serializable_holder() {
+    for (age, is_spared) in [(20, false), (21, true)] {
+        let mut shard = Shard::new();
+        assert_eq!(txn(age).is_spared(), is_spared);
+        let (young, _) = shard.reads(age, "a");
+        let mode = ReadMode::Locking {
+            txn: blind(10),
+            mode: LockMode::Exclusive,
+            wait: WaitPolicy::Sparing,
+            below_layer: None,
+        };
+        let old = shard.ask(Request::Read { mode, ops: get("a") });
+        assert_eq!(shard.replica.waits_for().is_empty(), !is_spared);
+        assert_eq!(shard.commit(young, vec![put("a", "1")]).is_ok(), is_spared);
+        shard.locked(old);
+    }
+}
+
+#[test]
 fn a_quiet_split_lets_a_short_transaction_end_and_holds_new_ones_back() {
     let mut shard = Shard::new();
     let (holder, _) = shard.reads(10, "x");

@@ -33,7 +33,7 @@ impl TryFrom<proto::LockMode> for LockMode {
 impl From<WaitPolicy> for proto::WaitPolicy {
     fn from(w: WaitPolicy) -> Self {
         match w {
-            WaitPolicy::Wait | WaitPolicy::Patient => proto::WaitPolicy::Wait,
+            WaitPolicy::Wait | WaitPolicy::Patient | WaitPolicy::Sparing => proto::WaitPolicy::Wait,
             WaitPolicy::NoWait => proto::WaitPolicy::NoWait,
             WaitPolicy::SkipLocked { .. } => proto::WaitPolicy::SkipLocked,
         }
@@ -43,6 +43,7 @@ impl From<WaitPolicy> for proto::WaitPolicy {
 fn wait_policy(l: &proto::read_mode::Locking) -> Result<WaitPolicy, WireError> {
     match l.wait() {
         proto::WaitPolicy::Wait if l.is_patient => Ok(WaitPolicy::Patient),
+        proto::WaitPolicy::Wait if l.is_sparing => Ok(WaitPolicy::Sparing),
         proto::WaitPolicy::Wait => Ok(WaitPolicy::Wait),
         proto::WaitPolicy::NoWait => Ok(WaitPolicy::NoWait),
         proto::WaitPolicy::SkipLocked => Ok(WaitPolicy::SkipLocked {
@@ -62,13 +63,16 @@ impl From<ReadMode> for proto::ReadMode {
                     WaitPolicy::SkipLocked { most, since } => {
                         (Some(most).filter(|most| *most < u32::MAX), unless_present(since))
                     }
-                    WaitPolicy::Wait | WaitPolicy::Patient | WaitPolicy::NoWait => (None, None),
+                    WaitPolicy::Wait | WaitPolicy::Patient | WaitPolicy::Sparing | WaitPolicy::NoWait => {
+                        (None, None)
+                    }
                 };
                 K::Locking(Locking {
                     txn: Some(txn.into()),
                     mode: proto::LockMode::from(mode).into(),
                     wait: proto::WaitPolicy::from(wait).into(),
                     is_patient: wait == WaitPolicy::Patient,
+                    is_sparing: wait == WaitPolicy::Sparing,
                     most,
                     since,
                     below_layer,

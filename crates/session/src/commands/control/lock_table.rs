@@ -72,7 +72,7 @@ impl Session {
         {
             return Ok(None);
         }
-        let options = ReadWriteOptions { reads: Reads::Statement, ..Default::default() };
+        let options = ReadWriteOptions { reads: Reads::Statement, has_session: true, ..Default::default() };
         let holder =
             t.guards.lock_holder.get_or_insert_with(|| self.client.shared.kv.begin(options).into()).clone();
         holder.set_lock_timeout(self.client.settings.effective().lock_timeout);
