@@ -74,6 +74,7 @@ mod node_memory;
 mod notifications;
 mod ops;
 mod panics;
+pub mod parts;
 mod planted;
 mod point;
 mod records;

@@ -22,7 +22,6 @@ pub mod modes;
 pub mod node;
 pub mod notices;
 pub mod notify;
-pub mod parts;
 pub mod peers;
 pub mod planted;
 pub mod receipts;

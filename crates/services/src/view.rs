@@ -71,7 +71,7 @@ pub struct View {
     pub(crate) is_warned_of_ids: AtomicBool,
 }
 
-crate::declare_parts!(View {
+meridian_exec::declare_parts!(View {
     shared: (Unobservable, EndsVisit),
     user: (Unchanged, Carried),
     is_unlisted: (Unchanged, Carried),

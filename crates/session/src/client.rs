@@ -58,7 +58,7 @@ pub(crate) struct Client {
     pub(crate) again: Option<Arc<Again>>,
 }
 
-meridian_services::declare_parts!(Client {
+meridian_exec::declare_parts!(Client {
     shared: (Unobservable, EndsVisit),
     factory: (Unchanged, Unobservable),
     origin: (Unchanged, EndsVisit),

@@ -59,7 +59,7 @@ pub struct Session {
     pub(crate) replication: Replication,
 }
 
-meridian_services::declare_parts!(Session {
+meridian_exec::declare_parts!(Session {
     client: (ByParts, ByParts),
     txn: (ByParts, ByParts),
     temporary: (Restored, EndsVisit),

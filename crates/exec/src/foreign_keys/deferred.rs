@@ -112,6 +112,39 @@ struct State {
     statistics: Vec<(TableId, Arc<Stated>)>,
 }
 
+// A transaction that runs again begins with nothing deferred, and a statement returns by `Deferred::undo_statement`. A
+// visit runs a whole transaction, and so does all that it has deferred.
+crate::declare_parts!(Shared {
+    state: (ByParts, ByParts),
+    log: (ByParts, ByParts),
+    footprint: (Unobservable, Unobservable),
+    commands: (Restored, EndsVisit),
+    rights: (Restored, EndsVisit),
+});
+
+crate::declare_parts!(Log {
+    now: (Restored, Unobservable),
+    tracker: (Restored, Unobservable),
+    before_statement: (Unobservable, Unobservable),
+});
+
+crate::declare_parts!(State {
+    all: (Restored, Unobservable),
+    some: (Restored, Unobservable),
+    keys: (Restored, Unobservable),
+    calls: (Restored, Unobservable),
+    call_bytes: (Restored, Unobservable),
+    suspects: (Restored, Unobservable),
+    notifications: (Restored, EndsVisit),
+    cursors: (Restored, Unobservable),
+    firing: (Restored, EndsVisit),
+    descriptors: (Restored, Unobservable),
+    written: (Restored, Unobservable),
+    pending: (Restored, Unobservable),
+    refuses_pending: (Unchanged, EndsVisit),
+    statistics: (Restored, Unobservable),
+});
+
 /// A deferrable constraint that an index keeps: its table, its oid, and when it is checked. Last comes the depth of the
 /// statements that have written the entries.
 type Exclusive = (TableId, u32, Timing, u32);

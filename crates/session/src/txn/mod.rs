@@ -88,9 +88,9 @@ pub(crate) struct Txn {
 }
 
 // Only an idle session sends a request, and a visit runs a whole transaction.
-meridian_services::declare_parts!(Txn {
+meridian_exec::declare_parts!(Txn {
     state: (Restored, Carried),
-    attempt: (Restored, Unobservable),
+    attempt: (ByParts, ByParts),
     journal: (Unobservable, Unobservable),
     effects: (Forbids, Unobservable),
     start: (Unchanged, Unobservable),
@@ -153,6 +153,27 @@ pub(crate) struct Attempt {
     /// The savepoints by name, oldest first.
     pub(crate) savepoints: Vec<(String, Checkpoint)>,
 }
+
+// A retry begins with an empty attempt, which the replay fills again.
+meridian_exec::declare_parts!(Attempt {
+    kv: (Restored, Unobservable),
+    kv_read_only: (Restored, Unobservable),
+    reads: (Unobservable, Unobservable),
+    lock_timeout: (Restored, Unobservable),
+    kv_is_spent: (Restored, Unobservable),
+    kv_serves_reads: (Restored, Unobservable),
+    began_stale: (Unobservable, Unobservable),
+    has_read_tables: (Restored, Unobservable),
+    has_nested_execute: (Unobservable, Unobservable),
+    lease: (Restored, Unobservable),
+    carry: (Unobservable, Unobservable),
+    has_run: (Restored, Unobservable),
+    changed_catalog: (Restored, EndsVisit),
+    change_timeout: (Restored, EndsVisit),
+    new_tables: (Restored, EndsVisit),
+    deferred: (ByParts, ByParts),
+    savepoints: (Restored, EndsVisit),
+});
 
 impl Txn {
     pub(crate) fn idle(modes: Modes) -> Self {
