@@ -6,6 +6,9 @@
 //! on both sides of their own.
 //!
 //! Other operators have no such order. A new row is then compared with all that agree on the columns with `=`.
+//!
+//! A search locks exclusively, because other transactions' new entries are still in their buffers. Under shared locks two
+//! rivals would both pass, and one would lose its locks to the other's commit.
 
 use async_trait::boxed;
 use meridian_catalog::Timing;
@@ -201,7 +204,7 @@ impl Exclusion {
                     Ok(is_rival || by_neighbours)
                 };
                 let first_rows = if by_neighbours { 1 } else { PAGE_ROWS.get() };
-                stmt.search_each(spans, done, (reverse, first_rows, Locking::SHARED), &mut look).await?;
+                stmt.search_each(spans, done, (reverse, first_rows, Locking::EXCLUSIVE), &mut look).await?;
             }
             Ok(rivals)
         })
