@@ -24,6 +24,14 @@ pub(super) struct Names<'a> {
     version: PostgresVersion,
 }
 
+impl<'a> Names<'a> {
+    fn of(scope: Scope<'a>, search_path: &'a [String], user: &'a str) -> Names<'a> {
+        let Scope { snapshot, session } = scope;
+        let (is_unlisted, version) = (session.is_unlisted(), session.postgres_version());
+        Names { snapshot, database: session.database(), search_path, user, is_unlisted, version }
+    }
+}
+
 /// The oid that a text means as a value of an oid-like type: a number, `-`, or a name.
 ///
 /// # Errors
@@ -106,7 +114,7 @@ pub(super) fn type_text_in(oid: u32, scope: Scope<'_>) -> Option<String> {
     let Some(ty) = scope.snapshot.user_type(oid) else {
         return match DataType::from_oid(oid, -1) {
             Some(ty) => Some(builtin_type_text(&ty, scope)),
-            None => crate::pg_catalog::type_name(oid),
+            None => crate::pg_catalog::type_name(oid).map(|name| in_catalog(name, scope)),
         };
     };
     if let Some(relation) = scope.snapshot.relation_of_type(&ty) {
@@ -118,7 +126,7 @@ pub(super) fn type_text_in(oid: u32, scope: Scope<'_>) -> Option<String> {
         return Some(if ty.is_array() { format!("{name}[]") } else { name });
     }
     let Some(object) = scope.snapshot.object(ObjectId(ty.user_type()?.oid)) else {
-        return crate::pg_catalog::type_name(oid);
+        return crate::pg_catalog::type_name(oid).map(|name| in_catalog(name, scope));
     };
     let mut name = quote_ident(&object.head().name);
     if !visible::is_visible_type(object, scope) {
@@ -162,10 +170,27 @@ pub(super) fn builtin_function_text(function: &procs::Proc, scope: Scope<'_>) ->
 
 /// The name of a built-in type. Those of extensions have a schema.
 pub(super) fn builtin_type_text(ty: &DataType, scope: Scope<'_>) -> String {
-    match extension_of_type(ty).and_then(|extension| schema_off_path(extension, scope)) {
-        Some(schema) => format!("{schema}.{ty}"),
-        None => ty.to_string(),
+    match extension_of_type(ty).map(|extension| schema_off_path(extension, scope)) {
+        Some(Some(schema)) => format!("{schema}.{ty}"),
+        Some(None) => ty.to_string(),
+        None => in_catalog(ty.to_string(), scope),
     }
+}
+
+/// The name of a type of `pg_catalog`, with that schema if a user's type hides it.
+fn in_catalog(name: String, scope: Scope<'_>) -> String {
+    if is_hidden(&name, scope) { format!("pg_catalog.{name}") } else { name }
+}
+
+/// `true` if the name of a type of `pg_catalog` finds a user's type first.
+pub(super) fn is_hidden(name: &str, scope: Scope<'_>) -> bool {
+    // Few paths have the catalog behind another schema, and the others need no check of privileges.
+    if name.contains('.') || !scope.session.search_path().iter().skip(1).any(|schema| schema == "pg_catalog")
+    {
+        return false;
+    }
+    let (path, user) = (super::open_path(scope.snapshot, scope.session), scope.session.user());
+    Names::of(scope, &path, &user).hiding_type(name).is_some()
 }
 
 /// An expression of a descriptor with the names that types and labels have now.
@@ -227,14 +252,7 @@ pub(super) fn evaluate(function: CatalogFunction, args: &[Datum], scope: Scope<'
     };
     let path = super::open_path(scope.snapshot, scope.session);
     let user = scope.session.user();
-    let names = Names {
-        snapshot: scope.snapshot,
-        database: scope.session.database(),
-        search_path: &path,
-        user: &user,
-        is_unlisted: scope.session.is_unlisted(),
-        version: scope.session.postgres_version(),
-    };
+    let names = Names::of(scope, &path, &user);
     let text = || args[0].expect_str().unwrap_or_default();
     let input = |ty: &DataType| {
         let missing = || in_version(names.missing(text(), ty), text(), ty, names.version);
@@ -316,9 +334,10 @@ impl Names<'_> {
         }
         match to {
             DataType::RegClass => self.class(text),
-            DataType::RegType => match parse_type(text)? {
-                Some(ty) if self.has_type(&ty, None) => Ok(Some(ty.oid())),
-                _ => match listed_type(text).or(self.user_type(text)?) {
+            DataType::RegType => match parse_type(text)?.filter(|ty| self.has_type(ty, None)) {
+                Some(ty) if extension_of_type(&ty).is_some() => Ok(Some(ty.oid())),
+                Some(ty) => Ok(self.hiding_type(text).or(Some(ty.oid()))),
+                None => match self.hiding_type(text).or(listed_type(text)).or(self.user_type(text)?) {
                     Some(oid) => Ok(Some(oid)),
                     None => self.type_in_schema(text),
                 },
@@ -450,6 +469,13 @@ impl Names<'_> {
         let schema = split_name(schema)?.pop().unwrap_or_default();
         let ty = parse_type(name)?.filter(|ty| ty.extension().is_some());
         Ok(ty.filter(|ty| self.has_type(ty, Some(&schema))).map(|ty| ty.oid()))
+    }
+
+    /// The user's type that a name finds before the search path reaches `pg_catalog`.
+    fn hiding_type(&self, text: &str) -> Option<u32> {
+        let place = self.search_path.iter().position(|schema| schema == "pg_catalog").filter(|at| *at > 0)?;
+        let before = Names { search_path: &self.search_path[..place], ..*self };
+        before.user_type(text).ok()?.filter(|_| !visible::is_type_syntax(text, self.version))
     }
 
     /// A user's type, or the array over one: `mood`, `app.mood[]`, `_mood`.

@@ -3,9 +3,9 @@
 use meridian_catalog::objects::RelationRef;
 use meridian_catalog::{Object, ObjectId, Relation, RoutineDesc, SchemaId, extension_of_type, objects};
 use meridian_datum::plain::text_search::SearchKind;
-use meridian_datum::{DataType, Datum, Result};
+use meridian_datum::{DataType, Datum, PostgresVersion, Result};
 
-use super::reg::{function_schema_off_path, parse_reg, schema_off_path, search_schemas};
+use super::reg::{function_schema_off_path, is_hidden, parse_reg, schema_off_path, search_schemas};
 use super::{CatalogFunction, Scope};
 use crate::built_in::{operators, procs};
 use crate::pg_catalog::type_name;
@@ -52,6 +52,16 @@ fn has_type(schema: &str, name: &str, scope: Scope<'_>) -> bool {
                 Some(Relation::Table(_) | Relation::Object(Object::View(_)))
             )
     })
+}
+
+/// `true` if a type is written with one of SQL's key words, which mean built-in types on any search path.
+pub(super) fn is_type_syntax(text: &str, version: PostgresVersion) -> bool {
+    const WORDS: &str = "bigint bit boolean char character dec decimal float int integer interval national nchar \
+        numeric real smallint time timestamp varchar";
+    let first = text.split([' ', '(', '[']).next().unwrap_or_default().to_ascii_lowercase();
+    WORDS.split(' ').any(|word| word == first)
+        || first == "double" && text.contains(' ')
+        || first == "json" && version.is_18()
 }
 
 /// `true` if the search path has the schema `own`, and a type of this name before it.
@@ -197,8 +207,11 @@ pub(super) fn evaluate(function: CatalogFunction, args: &[Datum], scope: Scope<'
                     Some(extension) => Datum::Bool(schema_off_path(extension, scope).is_none()),
                     None => type_name(oid)
                         .map(|name| {
-                            !name.starts_with("information_schema.")
-                                || search_schemas(scope).iter().any(|schema| schema == "information_schema")
+                            if name.starts_with("information_schema.") {
+                                search_schemas(scope).iter().any(|schema| schema == "information_schema")
+                            } else {
+                                !is_hidden(&name, scope)
+                            }
                         })
                         .into(),
                 },
