@@ -1,7 +1,8 @@
 //! Users' aggregates, operators, casts and event triggers, and the row types of their relations.
 
-use meridian_catalog::{Callee, Object, SchemaId, VirtualTable, row_type};
-use meridian_datum::{DataType, Datum};
+use meridian_catalog::{Callee, Fold, Object, SchemaId, VirtualTable, row_type};
+use meridian_datum::plain::{element_of, range_in};
+use meridian_datum::{CastContext, DataType, Datum, can_cast};
 
 use super::maker::{Maker, flag, int, oid, text};
 use super::{Context, Rows};
@@ -20,11 +21,35 @@ fn function(callee: Option<&Callee>, args: &[&DataType]) -> Datum {
         None => 0,
         Some(Callee::Routine(id)) => id.0,
         Some(Callee::BuiltIn(name)) => {
-            let named = || procs::by_name(name);
-            let exact = named().find(|p| p.args.iter().copied().eq(args.iter().map(|ty| ty.oid())));
-            exact.or_else(|| named().next()).map_or(0, |p| p.oid)
+            procs::by_name(name).min_by_key(|p| distance(&p.args, args)).map_or(0, |p| p.oid)
         }
     })
+}
+
+/// Ranks an overload for arguments of these types: by its number of parameters, then by how each takes its argument.
+fn distance(parameters: &[u32], args: &[&DataType]) -> (usize, u32) {
+    const UNFIT: u32 = 1000;
+    let of_one = |(parameter, given): (&u32, &&DataType)| {
+        let base = given.base();
+        if base.oid() == *parameter {
+            return 0;
+        }
+        let is_array = base.is_array() || base.polymorphic().is_some_and(|kind| kind.is_array());
+        match crate::pg_catalog::type_name(*parameter).unwrap_or_default().as_str() {
+            "anyarray" | "anycompatiblearray" if is_array => 1,
+            "anyrange" | "anycompatiblerange" if element_of(&base).is_some() && range_in(&base).is_none() => {
+                1
+            }
+            "anymultirange" | "anycompatiblemultirange" if range_in(&base).is_some() => 1,
+            "anyelement" | "anycompatible" | "\"any\"" => 4,
+            "anynonarray" | "anycompatiblenonarray" | "anyenum" | "record" if !is_array => 5,
+            _ => match DataType::from_oid(*parameter, -1) {
+                Some(to) if can_cast(&base, &to, CastContext::Implicit) => 3 - u32::from(to.info().preferred),
+                _ => UNFIT,
+            },
+        }
+    };
+    (parameters.len().abs_diff(args.len()), parameters.iter().zip(args).map(of_one).sum())
 }
 
 pub(super) fn pg_aggregate(ctx: Context<'_>, table: &VirtualTable) -> Rows {
@@ -39,15 +64,18 @@ pub(super) fn pg_aggregate(ctx: Context<'_>, table: &VirtualTable) -> Rows {
         let (forward, moving) = (&aggregate.forward, aggregate.moving.as_ref().map(|(fold, _)| fold));
         let with = |state| std::iter::once(state).chain(routine.inputs().map(|p| &p.ty)).collect::<Vec<_>>();
         let (stepped, moved) = (with(&forward.state), with(&moving.unwrap_or(forward).state));
+        let finished = |fold: &Fold, all: &[&DataType]| {
+            function(fold.finish.as_ref(), if fold.finish_takes_arguments { all } else { &all[..1] })
+        };
         rows.push([
             oid(routine.head.id.0),
             text("n"),
             function(Some(&forward.step), &stepped),
-            function(forward.finish.as_ref(), &stepped[..1]),
+            finished(forward, &stepped),
             function(aggregate.combine.as_ref(), &[stepped[0], stepped[0]]),
             function(moving.map(|fold| &fold.step), &moved),
             function(aggregate.moving.as_ref().map(|(_, inverse)| inverse), &moved),
-            function(moving.and_then(|fold| fold.finish.as_ref()), &moved[..1]),
+            moving.map_or(oid(0), |fold| finished(fold, &moved)),
             flag(forward.finish_takes_arguments),
             flag(moving.is_some_and(|fold| fold.finish_takes_arguments)),
             text("r"),
