@@ -398,7 +398,12 @@ impl Binder<'_> {
                 let takes_both = self.has_collations() && self.ctx.snapshot.has(meridian_types::Gate::Sql6);
                 let derived =
                     takes_both.then(|| self.common_collation([&left, &right])).transpose().at(at)?;
-                let equal = self.compare("=", left.clone(), right, at)?;
+                // Row constructors are values here, in which two NULLs are equal. Nodes of version 5 compare their fields.
+                let equal = if self.ctx.snapshot.has(meridian_types::Gate::Sql6) {
+                    self.compare_fields("=", left.clone(), right, at)?
+                } else {
+                    self.compare("=", left.clone(), right, at)?
+                };
                 // The result has the left side's type as the comparison sees it: that of a varchar is text.
                 let value = match lookup_operator("=", Some(&left.ty()), &right_type) {
                     Ok(function) => self.coerce(
