@@ -21,6 +21,7 @@ pub(crate) struct PlanDraft {
     pub(super) postponed: super::pruning::Postponed,
     /// The fields of the columns that `ROW(...)` fills. Their type `record` does not tell them.
     records: std::collections::BTreeMap<ColId, Vec<Field>>,
+    pub(super) row_types: super::row_types::RowTypes,
     pub(super) collations: super::collation::Collations,
     pub(super) domains: super::declared::Domains,
     pub(super) hints: super::spanner_dialect::PlacedHints,
@@ -33,6 +34,7 @@ pub(crate) struct PlanDraft {
 impl PlanDraft {
     /// Remembers the fields of a column, if its value is an anonymous row.
     pub(super) fn note_record(&mut self, col: ColId, value: &Expr) {
+        self.row_types.note(col, &value.ty(), [value]);
         if let Some(fields) = self.record_fields(value) {
             self.records.insert(col, fields);
         }

@@ -97,14 +97,11 @@ impl Binder<'_> {
             Expr::Row(parts) | Expr::Array { elements: parts, .. } => Some(parts.as_slice()),
             _ => super::row::unpacked(value),
         };
-        self.needs_cast_to_json(&value.ty())
+        let in_branch = matches!(value, Expr::Case { branches, otherwise, .. }
+            if branches.iter().map(|(_, result)| result).chain([&**otherwise]).any(|e| self.value_needs_cast(e)));
+        in_branch
+            || self.needs_cast_to_json(&self.draft.row_types.full(value))
             || parts.is_some_and(|parts| parts.iter().any(|part| self.value_needs_cast(part)))
-            || self
-                .draft
-                .record_fields(value)
-                .iter()
-                .flatten()
-                .any(|field| self.needs_cast_to_json(&field.ty))
     }
 
     /// The JSON of a row that is not NULL, from its fields and their names.
@@ -131,8 +128,15 @@ impl Binder<'_> {
                     elements.into_iter().map(|row| self.json_of(row, at)).collect::<Result<_>>()?;
                 return self.json_of(Expr::Array { elements, ty: DataType::array(DataType::Json) }, at);
             }
-            other => match self.draft.record_fields(&other).map(super::row::anonymous) {
-                Some(to) if other.ty() == DataType::Record => {
+            // The rows of the branches may have different fields.
+            Expr::Case { branches, otherwise, ty } if super::row::is_record(&ty) => {
+                let branch = |(condition, result)| Ok((condition, self.json_of(result, at)?));
+                let branches = branches.into_iter().map(branch).collect::<Result<_>>()?;
+                let otherwise = Box::new(self.json_of(*otherwise, at)?);
+                return Ok(Expr::Case { branches, otherwise, ty: DataType::Json });
+            }
+            other => match self.draft.row_types.full(&other) {
+                to if other.ty() == DataType::Record && to.is_composite() => {
                     let (from, context) = (DataType::Record, CastContext::Implicit);
                     Expr::Cast { input: Box::new(other), from, to, context }
                 }

@@ -104,6 +104,7 @@ mod returning;
 mod routine;
 mod routing;
 mod row;
+mod row_types;
 mod rows_from;
 mod sample;
 mod scope;

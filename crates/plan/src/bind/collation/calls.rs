@@ -25,6 +25,8 @@ pub(in crate::bind) struct Outcome {
     collation: Derived,
     /// The shape of the rows among the arguments.
     rows: Shape,
+    /// Their type, if the function gives them back.
+    row_type: Option<DataType>,
     /// The function gives sort keys of values of this type.
     keys_of: Option<DataType>,
 }
@@ -330,16 +332,18 @@ impl Binder<'_> {
         }
         let function =
             if let Aggregation::BuiltIn(function) = &mut call.function { Some(function) } else { None };
-        self.over_keys(function, &mut call.args, call.distinct).map(Some)
+        let is_built_in = function.is_some();
+        self.over_keys(function, &mut call.args, call.distinct, is_built_in).map(Some)
     }
 
     pub(in crate::bind) fn collate_window_call(&self, call: &mut WindowCall) -> Result<Option<Outcome>> {
         if !call.args.iter().any(|a| self.may_collate(&a.ty())) {
             return Ok(None);
         }
+        let is_built_in = !matches!(call.function, WindowFunction::Fold(_));
         let function =
             if let WindowFunction::Aggregate(function) = &mut call.function { Some(function) } else { None };
-        let outcome = self.over_keys(function, &mut call.args, false)?;
+        let outcome = self.over_keys(function, &mut call.args, false, is_built_in)?;
         if outcome.keys_of.is_some() {
             call.ty = call.args[0].ty();
         }
@@ -352,10 +356,12 @@ impl Binder<'_> {
         function: Option<&mut Arc<AggregateFn>>,
         args: &mut [Expr],
         is_distinct: bool,
+        is_built_in: bool,
     ) -> Result<Outcome> {
         let mut outcome = Outcome {
             collation: self.common_collation(args.iter())?,
             rows: self.shape_of_result(&DataType::Record, args.iter())?,
+            row_type: self.draft.row_types.common(args.iter()).filter(|_| is_built_in),
             keys_of: None,
         };
         let need = match function.as_ref().map(|function| function.name) {
@@ -390,9 +396,10 @@ impl Binder<'_> {
         column: Expr,
         outcome: Option<Outcome>,
     ) -> Result<Expr> {
-        let Some(Outcome { collation, rows, keys_of }) = outcome else { return Ok(column) };
+        let Some(Outcome { collation, rows, row_type, keys_of }) = outcome else { return Ok(column) };
         if let Expr::Column { index, ty } = &column {
             self.note_shape(*index, ty, rows);
+            self.draft.row_types.set(*index, row_type);
         }
         let value = match keys_of {
             Some(ty) => collated::text(column, ty),

@@ -271,6 +271,7 @@ impl Binder<'_> {
         copy(&self.draft.collations.columns, from, to);
         copy(&self.draft.collations.rows, from, to);
         copy(&self.draft.domains.columns, from, to);
+        copy(&self.draft.row_types.columns, from, to);
         from.iter().zip(to).for_each(|(from, to)| self.draft.xmins.pass(*from, *to));
     }
 

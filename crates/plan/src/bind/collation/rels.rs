@@ -50,6 +50,8 @@ impl Binder<'_> {
         of: impl IntoIterator<Item = &'e Expr>,
     ) -> Result<()> {
         if has_rows(ty) {
+            let of: Vec<&Expr> = of.into_iter().collect();
+            self.draft.row_types.note(col, ty, of.iter().copied());
             self.note_shape(col, ty, self.shape_of_result(ty, of)?);
         } else if self.has_collations() {
             let derived = self.common_collation(of)?;
@@ -193,6 +195,8 @@ impl Binder<'_> {
             if !self.may_collate(ty) {
                 continue;
             }
+            let sides = [&left[at], &right[at]].map(|c| Expr::column(c.col, c.ty.clone()));
+            self.draft.row_types.note(op.cols[at], ty, &sides);
             // An untyped literal was bound as a text, and has the shape of the other side.
             let shape = |c: &OutCol| {
                 self.shape_of_column(c.col, if has_rows(ty) && !has_rows(&c.ty) { ty } else { &c.ty })
