@@ -5,6 +5,7 @@ use std::sync::Arc;
 use meridian_datum::collation::{
     Collator, KEY, LABEL, PARTS_KEY, PARTS_VALUE, TEXT, VERSION, has_keys, key_of_parts, key_type,
 };
+use meridian_datum::plain::is_reordered;
 use meridian_datum::{DataType, Datum, FunctionDef, ResolvedFunction, Result};
 
 use crate::bind::{OWN_KEY, own_key};
@@ -59,7 +60,9 @@ impl Keying {
             Keying::Parts(layout) => {
                 let own = value.ty().base();
                 let single = own.element().unwrap_or_else(|| own.clone());
-                let is_text = single.is_collatable() || single == DataType::InternalChar;
+                let is_text = single.is_collatable()
+                    || single == DataType::InternalChar
+                    || is_reordered(&single.base());
                 let one = if is_text { key_type() } else { DataType::Record };
                 let ty = if own.is_array() { DataType::array(one) } else { one };
                 call(&PARTS_KEY, vec![value, layout_constant(layout)], ty)

@@ -18,6 +18,15 @@ pub fn checksum(bytes: &[u8]) -> u32 {
 impl Query {
     /// The query's bytes: those that are compared, and the others.
     pub fn encode(&self) -> (Vec<u8>, Vec<u8>) {
+        self.bytes(false)
+    }
+
+    /// Bytes in exactly PostgreSQL's order, which compares right operands first.
+    pub fn sort_key(&self) -> Vec<u8> {
+        self.bytes(true).0
+    }
+
+    fn bytes(&self, is_right_first: bool) -> (Vec<u8>, Vec<u8>) {
         let mut out = Vec::with_capacity(self.data_bytes());
         let mut hidden = Vec::new();
         out.extend((self.items.len() as u32).to_be_bytes());
@@ -57,7 +66,8 @@ impl Query {
             out.push(operator);
             next.push(Next::Part(at - 1));
             if operator != 3 {
-                next.push(Next::Part(at - 1 - sizes[at - 1]));
+                let place = next.len() - usize::from(is_right_first);
+                next.insert(place, Next::Part(at - 1 - sizes[at - 1]));
             }
         }
         (out, hidden)

@@ -1,5 +1,6 @@
 //! Partition keys, bounds, and the conditions that bounds are, as PostgreSQL prints them.
 
+use meridian_datum::plain::is_reordered;
 use meridian_datum::{DataType, Datum, EvalContext, Result, to_text};
 
 use super::{Bound, Edge, PartitionKey, PartitionMap, Partitioning, Strategy, ValueBound};
@@ -143,9 +144,10 @@ impl CatalogSnapshot {
             clause => format!("({text}{clause})"),
         };
         let texts = partitioning.texts(parent).into_iter().enumerate().map(collated).collect();
-        let mut keys = Keys { texts, types };
+        let mut keys = Keys { texts, types, has_stored_order: false };
         if reader == Reader::Planner && partitioning.strategy == Strategy::Range {
             keys.compare_bytes_as_texts();
+            keys.has_stored_order = self.has(meridian_types::Gate::Sql6);
         }
         Ok(match bound {
             Bound::Hash { modulus, remainder } => {
@@ -184,6 +186,8 @@ fn joined(mut parts: Vec<String>, word: &str) -> String {
 struct Keys {
     texts: Vec<String>,
     types: Vec<DataType>,
+    /// Ranges of `hstore` and `tsquery` are in the order of their stored bytes, which their operators do not follow.
+    has_stored_order: bool,
 }
 
 impl Keys {
@@ -207,7 +211,12 @@ impl Keys {
     }
 
     fn compared(&self, at: usize, operator: &str, value: &Datum) -> String {
-        format!("({} {operator} {})", self.texts[at], constant(value, &self.types[at], true))
+        let (key, ty) = (&self.texts[at], &self.types[at]);
+        let value = constant(value, ty, true);
+        if self.has_stored_order && is_reordered(&ty.element().unwrap_or_else(|| ty.clone()).base()) {
+            return format!("(meridian_stored_order({key}) {operator} meridian_stored_order({value}))");
+        }
+        format!("({key} {operator} {value})")
     }
 
     fn in_list(&self, values: &[Datum]) -> Vec<String> {

@@ -6,7 +6,7 @@
 //! |---|---|
 //! | NULL | the value stays as it is |
 //! | a collator's name | it applies to every text within the value |
-//! | [`BYTE_ORDER`] | each text within the value is a `"char"` |
+//! | [`BYTE_ORDER`] | each text within the value is a `"char"`, and each `hstore` or `tsquery` gets its key |
 //! | a record | a layout for each field of a row, or of each row of an array |
 //!
 //! The hidden text of each key begins with a letter for its type, so that the value can be restored without a layout.
@@ -20,10 +20,11 @@ use crate::format::char_to_byte;
 use crate::func::Ty::Any;
 use crate::func::{FunctionDef, def};
 use crate::jsonb::{Kind, Node, rank};
-use crate::plain::{citext, collated};
+use crate::plain::{citext, collated, reordered};
 use crate::{Datum, Result};
 
-/// The layout of `"char"`. Its values above 127 are kept as octal escapes, which would sort among the letters.
+/// The layout of `"char"`. Its values above 127 are kept as octal escapes, which would sort among the letters. The
+/// stored bytes of `hstore` and `tsquery` are out of order too, so they share it.
 pub const BYTE_ORDER: &str = "\"char\"";
 
 const TEXT: &str = "t";
@@ -75,6 +76,7 @@ fn each_part(value: &Datum, f: impl Fn(&Datum) -> Datum) -> Datum {
 fn key_of_byte(value: &Datum) -> Datum {
     match value {
         Datum::Text(text) => collated::value(&mut vec![char_to_byte(text)], &[TEXT, &**text].concat()),
+        Datum::Plain(own) => reordered::key(own).unwrap_or_else(|| value.clone()),
         _ => each_part(value, key_of_byte),
     }
 }
@@ -142,7 +144,7 @@ fn value_of(key: &Datum) -> Datum {
     match collated::text(key).and_then(|hidden| hidden.split_at_checked(1)) {
         Some((CHAR, text)) => Datum::Char(text.into()),
         Some((CITEXT, text)) => citext::of_text(text),
-        Some((_, text)) => Datum::text(text),
+        Some((kind, text)) => reordered::value(kind, text).unwrap_or_else(|| Datum::text(text)),
         None => each_part(key, value_of),
     }
 }

@@ -1,9 +1,9 @@
-//! Which rows a hash partition has, as a condition on them.
+//! Which rows a partition has, as a condition on them.
 
 use crate::context::EvalContext;
 use crate::datum::Datum;
 use crate::error::{Result, SqlError};
-use crate::func::registry::Ty::{Any, Bool, Int4, Oid};
+use crate::func::registry::Ty::{Any, Bool, Int4, Oid, Record};
 use crate::func::registry::{FunctionDef, ResolvedFunction, def, typed};
 use crate::partition_hash::{has_partition_hash, partition_hash};
 
@@ -38,5 +38,7 @@ fn satisfies(ctx: &EvalContext, call: &ResolvedFunction, args: &[Datum]) -> Resu
 
 pub(super) const FUNCTIONS: &[FunctionDef] = &[
     def("meridian_hash_partition", &[Int4, Int4, Any], Bool, is_in).variadic().on_null(),
+    // The planner does not know the field of this row, and so compares its stored bytes.
+    def("meridian_stored_order", &[Any], Record, |_, a| Ok(Datum::Record(a.to_vec().into()))),
     typed("satisfies_hash_partition", &[Oid, Int4, Int4, Any], Bool, satisfies).variadic().on_null(),
 ];

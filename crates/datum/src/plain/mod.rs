@@ -22,6 +22,7 @@ mod money;
 pub mod near;
 mod range;
 mod refcursor;
+pub(crate) mod reordered;
 mod search;
 pub(crate) mod signature;
 #[cfg(test)]
@@ -44,6 +45,7 @@ pub use range::{
     RANGE_CONSTRUCTOR, element_of, is_subtype, multirange_of, range_constructor, range_in, ranges_cover,
     ranges_of, ranges_overlap, user_ranges,
 };
+pub use reordered::is_reordered;
 pub use search::defined as text_search;
 pub(crate) use search::{DICTIONARY, check_unaccent};
 pub use search::{config_oid, dictionary_oid};

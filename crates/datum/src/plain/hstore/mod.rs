@@ -73,6 +73,20 @@ fn stored(pairs: &Pairs) -> Vec<u8> {
     bytes
 }
 
+/// Bytes in PostgreSQL's order: all keys and values as one text, then the number of pairs, then where each part ends.
+pub(super) fn sort_key(bytes: &[u8]) -> Vec<u8> {
+    let (pairs, mut key, mut ends) = (pairs(bytes), Vec::new(), Vec::new());
+    for part in pairs.iter().flat_map(|(Key(_, name), value)| [Some(name), value.as_ref()]) {
+        key.extend(part.map_or(&[][..], String::as_bytes));
+        ends.extend((key.len() as u32).to_be_bytes());
+        ends.push(u8::from(part.is_none()));
+    }
+    key.push(0);
+    key.extend((pairs.len() as u32).to_be_bytes());
+    key.extend(ends);
+    key
+}
+
 fn pairs(mut bytes: &[u8]) -> Pairs {
     let text = |rest: &mut &[u8]| {
         let end = rest.iter().position(|b| *b == 0).expect("a text ends with a zero");

@@ -5,6 +5,7 @@
 
 use meridian_catalog::collation::is_collatable;
 use meridian_datum::collation::{BYTE_ORDER, has_keys};
+use meridian_datum::plain::is_reordered;
 use meridian_datum::{DataType, Datum, Field, Result};
 use meridian_types::Gate;
 
@@ -29,7 +30,8 @@ pub(in crate::bind) enum Shape {
     Opaque,
     /// A `record` from a routine or a variable, whose value has its [collations](super::carried).
     Carried,
-    /// A `"char"`. It has no collation, but its text is not in the order of its byte.
+    /// A `"char"`. It has no collation, but its text is not in the order of its byte. Nor are the stored bytes of `hstore`
+    /// and `tsquery` in the order of their values.
     Byte,
     Row(Vec<Shape>),
 }
@@ -44,13 +46,13 @@ pub(super) fn has_rows(ty: &DataType) -> bool {
     }
 }
 
-/// `true` for `"char"`, and for arrays of it.
+/// `true` for the types of [`Shape::Byte`], and for arrays of them.
 pub(super) fn has_bytes(ty: &DataType) -> bool {
     match ty {
         DataType::InternalChar => true,
         DataType::Array(element) => has_bytes(element),
         DataType::User(user) => user.base().is_some_and(has_bytes),
-        _ => false,
+        other => is_reordered(other),
     }
 }
 
@@ -125,8 +127,8 @@ impl Binder<'_> {
     fn shape_of_type(&self, ty: &DataType) -> Shape {
         match single(ty) {
             DataType::Record | DataType::Jsonb => Shape::Opaque,
-            // Nodes of version 5 compare the texts, also for the predicates of indexes.
-            DataType::InternalChar if self.ctx.snapshot.has(Gate::Sql6) => Shape::Byte,
+            // Nodes of version 5 compare what is stored, also for the predicates of indexes.
+            own if has_bytes(&own) && self.ctx.snapshot.has(Gate::Sql6) => Shape::Byte,
             row if row.is_composite() => {
                 Shape::Row(row.fields().iter().map(|f| self.shape_of_field(f)).collect())
             }
