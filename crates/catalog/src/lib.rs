@@ -183,7 +183,7 @@ pub use subscription::{
 pub use successor::{Source, Successor};
 pub use temporary::{FIRST_TEMPORARY_OID, LAST_TEMPORARY_OID, OnCommit, Temporary};
 pub use transfer::OWN_PARAMETERS;
-pub use transfer::{Carried, Landed, Landing, Wanted};
+pub use transfer::{Carried, Landed, Landing, Oids, Wanted};
 pub use trigger::{Enabled, TriggerDesc, TriggerEvent, TriggerTime};
 pub use trigger_function::trigger_function_name;
 pub use trigger_function::{trigger_arguments_min, trigger_function, trigger_function_named};

@@ -221,6 +221,22 @@ async fn a_key_to_partitions_by_regclass_still_matches() {
 }
 
 #[tokio::test]
+async fn lists_of_regclass_follow_their_objects() {
+    let schema = "create table r (); create table s (); create table p (c regclass) partition by list (c);
+        create table p_r partition of p for values in ('r', null); create table p_rest partition of p default;
+        create table h (c regclass) partition by hash (c); insert into p values ('r'), ('s')";
+    let mut saved = Saved::new("regclass-lists", schema).await;
+    let told = saved.run("restore database defaultdb from PLACE into other").await;
+    assert!(told.contains("table \"h\" keeps the oids") && !told.contains("table \"p\" keeps"), "{told}");
+    saved.connect("other").await;
+    saved.run("insert into p values ('r')").await;
+    assert_eq!(saved.row("select count(*) from p_r where c = 'r'::regclass").await, "2");
+    assert_eq!(saved.row("select count(*) from p where c = 's'::regclass").await, "1");
+    let bound = "select pg_get_expr(relpartbound, oid) from pg_class where relname = 'p_r'";
+    assert_eq!(saved.row(bound).await, "FOR VALUES IN ('r', NULL)");
+}
+
+#[tokio::test]
 async fn a_restore_follows_renamed_objects() {
     let schema = "create sequence s; create type e as enum ('a'); create table acl (u name primary key);
         create function ok(e) returns bool immutable language sql as 'select true';

@@ -4,13 +4,14 @@ use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use meridian_datum::{Result, SqlError, SqlState};
+use meridian_datum::{DataType, Result, SqlError, SqlState};
 use meridian_types::Timestamp;
 
 use super::choose::{Choice, Chooser};
 use super::families::lay_apart;
 use super::renumber::Renumber;
 use super::roles::{addition, successor, with_addition};
+use super::values::{Oids, following_list, lists_follow};
 use super::{Carried, Wanted};
 use crate::descriptor::{DatabaseDesc, TableDesc, TableRef};
 use crate::foreign_key::ForeignKeyDesc;
@@ -38,6 +39,8 @@ pub struct Landing {
     additions: Vec<RoleDesc>,
     /// What needs a number, by its number in the backup.
     open: Vec<u32>,
+    /// The partitions whose lists of values name objects, by their numbers in the backup, with the values' types.
+    lists: BTreeMap<u32, DataType>,
 }
 
 /// What is made.
@@ -126,7 +129,12 @@ impl Landing {
         let is_chosen = |d: &&Descriptor| choice.made.contains(&d.id()) || choice.replaced.contains(&d.id());
         let descriptors = carried.descriptors.iter().filter(is_chosen).cloned().collect();
         let (roles, new_roles, additions) = (BTreeMap::new(), Vec::new(), Vec::new());
-        let mut landing = Landing { descriptors, choice, roles, new_roles, additions, open: Vec::new() };
+        let (old, follow) =
+            (&carried.snapshot, lists_follow(now) && !matches!(wanted, Wanted::Tables { .. }));
+        let list = |id: &u32| Some((*id, following_list(old, old.table(TableId(*id))?)?));
+        let lists = choice.made.iter().filter(|_| follow).filter_map(list).collect();
+        let mut landing =
+            Landing { descriptors, choice, roles, new_roles, additions, open: Vec::new(), lists };
         landing.leave_out(carried);
         if let Wanted::Database { name, .. } = wanted {
             let databases = landing.descriptors.iter_mut().filter_map(|d| match d {
@@ -454,7 +462,7 @@ impl Landing {
     /// When there are fewer than [`Landing::numbers`].
     pub fn land(self, now: &CatalogSnapshot, numbers: &[u32]) -> Landed {
         assert!(numbers.len() >= self.numbers(), "everything gets a number");
-        let Landing { descriptors, choice, mut roles, new_roles, additions, open } = self;
+        let Landing { descriptors, choice, mut roles, new_roles, additions, open, lists } = self;
         let mut numbers = numbers.iter().copied();
         let new: BTreeMap<u32, u32> = open.into_iter().zip(numbers.by_ref()).collect();
         let mut ids = choice.there;
@@ -478,6 +486,7 @@ impl Landing {
         let renumber = Renumber { id: &id, role: &of_role };
         let databases = descriptors.iter().filter(|d| matches!(d, Descriptor::Database(_)));
         let databases = databases.map(|d| (d.id(), id(d.id()))).collect();
+        let oids = Oids::new(&ids, &roles, true);
         let (mut next, mut tables) = (Vec::new(), Vec::new());
         for descriptor in descriptors {
             let old = descriptor.id();
@@ -485,6 +494,12 @@ impl Landing {
             let descriptor = match renumber.descriptor(descriptor) {
                 // The backup's slots stay behind.
                 Descriptor::Database(database) => Descriptor::Database(database.with_logged_slots(&[])),
+                Descriptor::Table(mut table) => {
+                    if let (Some(of), Some(ty)) = (&mut table.partition, lists.get(&old)) {
+                        oids.renumber_list(&mut of.bound, ty);
+                    }
+                    Descriptor::Table(table)
+                }
                 other => other,
             };
             next.push((descriptor.id(), Some(descriptor.clone()), None));

@@ -13,6 +13,7 @@
 //! | `families.rs` | which restored tables lie in a family |
 //! | `roles.rs` | which roles that are there already stand for those of the backup, and what they get |
 //! | `renumber.rs` | a descriptor with other numbers |
+//! | `values.rs` | values that name objects, with the new oids |
 
 mod choose;
 mod collations;
@@ -26,6 +27,7 @@ mod routines;
 #[cfg(test)]
 mod tests;
 mod types;
+mod values;
 
 use std::collections::BTreeSet;
 
@@ -34,6 +36,7 @@ use meridian_types::Timestamp;
 
 pub use choose::Wanted;
 pub use land::{Landed, Landing};
+pub use values::Oids;
 
 use crate::descriptor::TableDesc;
 use crate::ids::DatabaseId;

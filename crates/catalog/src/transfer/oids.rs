@@ -7,14 +7,11 @@ use meridian_datum::DataType;
 
 use super::choose::{Choice, Chooser};
 use super::collations::may_name;
+use super::values::{has_names, lists_follow, places_rows};
 use crate::descriptor::TableDesc;
 use crate::ids::{ColumnId, FIRST_USER_OID, ObjectId, TableId};
 use crate::role::RoleId;
 use crate::stored_oids;
-
-fn has_names(ty: &DataType) -> bool {
-    ty.base().names_objects() || ty.holds_names()
-}
 
 fn has_numbers(ty: &DataType) -> bool {
     match ty.base() {
@@ -62,6 +59,15 @@ impl Chooser<'_> {
                 {
                     doubt(key.oid, "foreign key", &key.name, &table.name);
                 }
+            }
+        }
+        for table in made.iter().filter_map(|id| old.table(TableId(*id))).filter(|_| is_whole_database) {
+            let naming = table.columns.iter().filter(|c| has_names(&c.ty));
+            for column in naming.filter(|c| places_rows(table, &c.name, lists_follow(now))) {
+                notices.push(format!(
+                    "column \"{}\" of table \"{}\" keeps the oids of the backup, which may name other objects: they decide its partitions",
+                    column.name, table.name
+                ));
             }
         }
     }

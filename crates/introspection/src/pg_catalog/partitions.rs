@@ -6,6 +6,7 @@ use meridian_catalog::{
     AccessMethod, CatalogSnapshot, PartitionKey, Strategy, TableDesc, TableId, TableRef, VirtualTable,
     bound_text,
 };
+use meridian_datum::plain::text_search::oid_in;
 use meridian_datum::{DataType, DateStyle, Datum, EvalContext, TimeZone};
 
 use super::constraints::{self, Constraint, Kind};
@@ -13,14 +14,25 @@ use super::maker::{Maker, int, oid, text, vector};
 use super::relations::listed;
 use super::types::{collation_of, opclass_of};
 use super::{Context, Rows};
-use crate::functions::SessionInfo;
+use crate::functions::{SessionInfo, reg_text};
 
-/// The bound of a partition, as it is written.
-fn bound_of(snapshot: &CatalogSnapshot, eval: &EvalContext, table: &TableDesc) -> Option<String> {
+/// The bound of a partition, as it is written. For a session, values of `regclass` and its kin are names, so that a dump
+/// finds their objects again.
+fn bound_of(
+    snapshot: &CatalogSnapshot,
+    eval: &EvalContext,
+    table: &TableDesc,
+    session: Option<&dyn SessionInfo>,
+) -> Option<String> {
     let parent = snapshot.partitioned_parent(table)?;
     let types = parent.partitioning.as_ref()?.types(parent);
     let bound = table.partition.as_ref()?.values(parent).ok()?;
-    Some(bound_text(eval, &bound, &types))
+    let Ok(named) = bound.try_map(&mut |value, at| {
+        let session = session.filter(|_| types[at].names_objects());
+        let name = session.and_then(|session| Some(reg_text(oid_in(value)?, &types[at], snapshot, session)));
+        Ok::<_, std::convert::Infallible>(name.map_or_else(|| value.clone(), Datum::from))
+    });
+    Some(bound_text(eval, &named, &types))
 }
 
 /// The bound of the partition with this oid, in the session's time zone and date style.
@@ -32,7 +44,7 @@ pub(crate) fn bound_for(
     let table = snapshot.table(TableId(u32::try_from(oid?.expect_int()?).ok()?))?;
     let mut eval = EvalContext::new(TimeZone::parse(&session.setting("TimeZone")?).ok()?, 0, 0);
     *eval.date_style = DateStyle::parse(&session.setting("DateStyle")?, DateStyle::default())?;
-    bound_of(snapshot, &eval, table)
+    bound_of(snapshot, &eval, table, Some(session))
 }
 
 pub(super) fn pg_inherits(ctx: Context<'_>, table: &VirtualTable) -> Rows {
@@ -142,7 +154,7 @@ fn classes(ctx: Context<'_>) -> Changes {
                 ("relhassubclass", Datum::Bool(!snapshot.partitions(t.id).is_empty())),
             ]);
         }
-        if let Some(bound) = bound_of(snapshot, &EvalContext::default(), t) {
+        if let Some(bound) = bound_of(snapshot, &EvalContext::default(), t, None) {
             own.extend([("relispartition", Datum::Bool(true)), ("relpartbound", text(bound))]);
         }
         if own.is_empty() {

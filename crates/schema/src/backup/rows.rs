@@ -10,7 +10,7 @@ use std::sync::Arc;
 use futures::future::{BoxFuture, FutureExt};
 use futures::stream::{self, StreamExt};
 use meridian_backup::Layers;
-use meridian_catalog::{CatalogSnapshot, IndexId, TableRef};
+use meridian_catalog::{CatalogSnapshot, IndexId, Oids, TableRef};
 use meridian_datum::large::has_references;
 use meridian_datum::{Result, SqlError, SqlState};
 use meridian_exec::for_schema::inline_page;
@@ -23,7 +23,7 @@ use meridian_types::{Gate, Key, KeyValues, Span, Timestamp};
 use parking_lot::Mutex;
 
 use super::file_error;
-use super::oids::{Oids, Renumbering};
+use super::oids::Renumbering;
 use super::relocation::Relocation;
 use super::source::Rows;
 use crate::backfill::{self, Encoder};

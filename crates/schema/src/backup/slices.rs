@@ -9,7 +9,7 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use bytes::Bytes;
 use meridian_backup::{Checkpoint, RestorePlan, weights};
-use meridian_catalog::{Carried, CatalogSnapshot, Landed, NewStorage, Reservation, TableRef, Wanted};
+use meridian_catalog::{Carried, CatalogSnapshot, Landed, NewStorage, Oids, Reservation, TableRef, Wanted};
 use meridian_datum::{Result, SqlError, SqlState};
 use meridian_exec::sql_error;
 use meridian_exec::table::pieces_span;
@@ -21,7 +21,6 @@ use prost::Message;
 
 use super::file_error;
 use super::load::Origin;
-use super::oids::Oids;
 use super::relocation::Relocation;
 use super::rows::{Loaded, Loading, Unsettled};
 use crate::DdlServices;
