@@ -69,6 +69,8 @@ impl Effective {
             Severity::Warning => self.sends_warnings,
             Severity::Notice => self.sends_notices,
             Severity::Info => true,
+            Severity::Log => self.sends_logs,
+            Severity::Debug => self.sends_debugging,
         }
     }
 }
@@ -82,6 +84,10 @@ pub enum Severity {
     Warning,
     /// `INFO`
     Info,
+    /// `LOG`
+    Log,
+    /// `DEBUG`
+    Debug,
 }
 
 impl Severity {
@@ -91,14 +97,17 @@ impl Severity {
             Severity::Notice => "NOTICE",
             Severity::Warning => "WARNING",
             Severity::Info => "INFO",
+            Severity::Log => "LOG",
+            Severity::Debug => "DEBUG",
         }
     }
 }
 
-/// The severity of a RAISE level; `None` if it is not sent to the client.
-pub fn severity(level: Level) -> Option<Severity> {
+/// The severity of a RAISE level; `None` for LOG and DEBUG unless the client asks for them, so that they take no memory.
+pub fn severity(level: Level, settings: &Effective) -> Option<Severity> {
     match level {
-        Level::Debug | Level::Log => None,
+        Level::Debug => settings.sends_debugging.then_some(Severity::Debug),
+        Level::Log => settings.sends_logs.then_some(Severity::Log),
         Level::Info => Some(Severity::Info),
         Level::Notice => Some(Severity::Notice),
         Level::Warning | Level::Exception => Some(Severity::Warning),

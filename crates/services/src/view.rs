@@ -680,7 +680,8 @@ impl SessionView for View {
     }
 
     fn tell(&self, level: Level, message: SqlError) {
-        if let Some(severity) = severity(level) {
+        let wanted = severity(level, self.settings.lock().effective());
+        if let Some(severity) = wanted {
             self.notices.tell(severity, message);
         }
     }

@@ -167,6 +167,16 @@ async fn a_restarted_statement_does_not_reuse_the_sequence_values_of_earlier_one
 }
 
 #[tokio::test]
+async fn log_and_debug_messages_reach_a_client_that_asks_for_them() {
+    let (_world, mut session) = world().await;
+    let sql = "do $$ begin raise debug 'd'; raise log 'l'; end $$";
+    for (level, sent) in [("notice", ""), ("log", "LOG: l\n"), ("debug1", "DEBUG: d\nLOG: l\n")] {
+        run_block(&mut session, &format!("set client_min_messages = {level}")).await;
+        assert_eq!(run_block(&mut session, sql).await, format!("{sent}DO\n"));
+    }
+}
+
+#[tokio::test]
 async fn a_restarted_statement_keeps_the_notices_of_earlier_ones() {
     let (world, mut session) = world().await;
     let mut older = world.session().await;

@@ -156,6 +156,10 @@ pub struct Effective {
     pub sends_notices: bool,
     /// `client_min_messages` lets WARNING through.
     pub(crate) sends_warnings: bool,
+    /// `client_min_messages` lets LOG through.
+    pub(crate) sends_logs: bool,
+    /// `client_min_messages` lets DEBUG through.
+    pub(crate) sends_debugging: bool,
 }
 
 fn unknown(name: &str) -> SqlError {
@@ -612,6 +616,8 @@ impl Settings {
             plan_choice: crate::settings::profile::Choice::named(&self.value("plan_cache_mode")),
             sends_notices: !matches!(&*level, "warning" | "error" | "fatal" | "panic"),
             sends_warnings: !matches!(&*level, "error" | "fatal" | "panic"),
+            sends_logs: &*level == "log" || level.starts_with("debug"),
+            sends_debugging: level.starts_with("debug"),
         });
         self.derive_superuser();
         if self.effective.lock_timeout != lock_timeout {
@@ -668,6 +674,8 @@ impl Effective {
             plan_choice: crate::settings::profile::Choice::Auto,
             sends_notices: true,
             sends_warnings: true,
+            sends_logs: false,
+            sends_debugging: false,
         }
     }
 }

@@ -308,7 +308,8 @@ impl Host for TopLevel<'_> {
     }
 
     fn tell(&mut self, level: Level, message: SqlError) {
-        if let Some(severity) = severity(level) {
+        let wanted = severity(level, &self.session.client.settings.effective());
+        if let Some(severity) = wanted {
             // Messages of the functions that it has called come first.
             send_waiting(self.session, self.sink);
             self.session.client.notice(self.sink, severity, &message);
