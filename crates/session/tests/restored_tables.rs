@@ -224,7 +224,7 @@ async fn a_key_to_partitions_by_regclass_still_matches() {
 async fn lists_of_regclass_follow_their_objects() {
     let schema = "create table r (); create table s (); create table p (c regclass) partition by list (c);
         create table p_r partition of p for values in ('r', null); create table p_rest partition of p default;
-        create table h (c regclass) partition by hash (c); insert into p values ('r'), ('s')";
+        create table h (c regclass) partition by range (c); insert into p values ('r'), ('s')";
     let mut saved = Saved::new("regclass-lists", schema).await;
     let told = saved.run("restore database defaultdb from PLACE into other").await;
     assert!(told.contains("table \"h\" keeps the oids") && !told.contains("table \"p\" keeps"), "{told}");
