@@ -27,7 +27,7 @@ fn figure(e: &ast::Expr) -> (Option<String>, bool) {
         },
         A::TypedString(t) => (Some(type_name(&t.data_type)), true),
         A::Interval(_) => (Some("interval".into()), true),
-        A::Value(v) => (matches!(v.value, ast::Value::Boolean(_)).then(|| "bool".into()), true),
+        A::Value(_) => (None, true),
         _ => (strong_name(e), false),
     }
 }
@@ -68,6 +68,7 @@ fn strong_name(e: &ast::Expr) -> Option<String> {
             Some(ast::TrimWhereField::Trailing) => "rtrim".into(),
             _ => "btrim".into(),
         },
+        A::BinaryOp { op: ast::BinaryOperator::Overlaps, .. } => "overlaps".into(),
         A::AtTimeZone { .. } => "timezone".into(),
         _ => return None,
     })
