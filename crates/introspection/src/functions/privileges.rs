@@ -357,6 +357,12 @@ pub(super) fn evaluate(function: CatalogFunction, args: &[Datum], scope: Scope<'
         F::SequencePrivilege => {
             let (who, wanted) = (authority(role, scope)?, wanted(text, Securable::Sequence)?);
             let oid = class(&object[0], scope)?;
+            if let Some(relation) = oid.and_then(|oid| objects::relation(scope.snapshot, oid))
+                && !matches!(relation, RelationRef::Object(Object::Sequence(_)))
+            {
+                let message = format!("\"{}\" is not a sequence", relation.name());
+                return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, message));
+            }
             Ok(oid.map_or(Datum::Null, |oid| may(scope, &who, ObjectId(oid), Part::Whole, &wanted)))
         }
         F::SchemaPrivilege => schema(role, &object[0], text, scope),
