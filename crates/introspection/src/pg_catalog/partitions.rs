@@ -7,7 +7,7 @@ use meridian_catalog::{
     bound_text,
 };
 use meridian_datum::plain::text_search::oid_in;
-use meridian_datum::{DataType, DateStyle, Datum, EvalContext, TimeZone};
+use meridian_datum::{DataType, DateStyle, Datum, EvalContext, IntervalStyle, TimeZone};
 
 use super::constraints::{self, Constraint, Kind};
 use super::maker::{Maker, int, oid, text, vector};
@@ -35,7 +35,7 @@ fn bound_of(
     Some(bound_text(eval, &named, &types))
 }
 
-/// The bound of the partition with this oid, in the session's time zone and date style.
+/// The bound of the partition with this oid, in the session's time zone and styles.
 pub(crate) fn bound_for(
     oid: Option<&Datum>,
     snapshot: &CatalogSnapshot,
@@ -44,6 +44,7 @@ pub(crate) fn bound_for(
     let table = snapshot.table(TableId(u32::try_from(oid?.expect_int()?).ok()?))?;
     let mut eval = EvalContext::new(TimeZone::parse(&session.setting("TimeZone")?).ok()?, 0, 0);
     *eval.date_style = DateStyle::parse(&session.setting("DateStyle")?, DateStyle::default())?;
+    eval.formats.interval_style = IntervalStyle::named(&session.setting("IntervalStyle")?)?;
     bound_of(snapshot, &eval, table, Some(session))
 }
 
