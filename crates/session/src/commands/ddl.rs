@@ -176,15 +176,9 @@ impl Session {
         self.client.check_role_exists(&self.snapshot())?;
         self.client.check_settings_of_roles(&self.snapshot(), ddl)?;
         crate::audit::check_role_settings(&self.client, &self.snapshot(), ddl)?;
-        if matches!(ddl, Ddl::AlterTable { .. } | Ddl::CreateIndex { .. } | Ddl::Several(_)) {
-            // Their jobs call the functions of defaults, checks and keys.
-            let (role, catalog) = (self.client.role(), self.snapshot());
-            self.client.authorize(&mut self.txn, &plan.planned, &role, &catalog)?;
-        }
+        // This precedes every method, and every effect: DROP DATABASE ... FORCE ends other sessions.
+        self.authorize_ddl(planned)?;
         if let Ddl::DropDatabase { database, force } = ddl {
-            // Privileges are checked before FORCE ends other sessions.
-            let (role, catalog) = (self.client.role(), self.snapshot());
-            self.client.authorize(&mut self.txn, &plan.planned, &role, &catalog)?;
             self.client.refuse_prepared_in(*database).await?;
             self.client.wait_until_unused(&self.snapshot(), *database, *force).await?;
         }
@@ -225,6 +219,12 @@ impl Session {
             _ => CommandTag::Plain("CREATE TABLE AS"),
         });
         Ok(())
+    }
+
+    /// Checks the privileges on what a change evaluates. The binder has checked those on the objects that it changes.
+    fn authorize_ddl(&mut self, planned: &PlannedStatement) -> Result<(), SqlError> {
+        let (role, catalog) = (self.client.role(), self.snapshot());
+        self.client.authorize(&mut self.txn, planned, &role, &catalog)
     }
 
     /// Merges a CREATE INDEX with those on the same table that follow it directly. One scan then builds all the

@@ -155,6 +155,9 @@ impl<'a> DdlBinder<'a> {
             self.effects.note_use(meridian_catalog::SchemaId::TEMPORARY.into());
         }
         self.permit(ddl)?;
+        if permission::only_stores_sql(ddl) {
+            self.effects.take_needs();
+        }
         self.refuse_temporary_move(ddl)?;
         if let Ddl::Drop(dropped) | Ddl::DropOwned { dropped, .. } = ddl {
             self.keep_members(dropped)?;

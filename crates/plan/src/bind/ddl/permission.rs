@@ -26,6 +26,27 @@ fn signature_types(object: &Object) -> Vec<&DataType> {
     }
 }
 
+/// `true` for a change that needs no privilege on the tables and functions in its SQL. As in PostgreSQL, whoever later
+/// runs a view, a default or a policy needs them.
+pub(super) fn only_stores_sql(ddl: &Ddl) -> bool {
+    match ddl {
+        Ddl::AlterTable { .. }
+        | Ddl::CreateIndex { .. }
+        | Ddl::AlterDomain(_)
+        | Ddl::CreateTableAs { .. }
+        | Ddl::Refresh { .. }
+        | Ddl::Truncate { .. } => false,
+        // The functions of an operator or an aggregate need EXECUTE when they are named.
+        Ddl::CreateObject(object) | Ddl::ReplaceObject(object) => match object {
+            Object::Operator(_) => false,
+            Object::Routine(routine) => routine.aggregate.is_none(),
+            _ => true,
+        },
+        Ddl::Several(changes) => changes.iter().all(only_stores_sql),
+        _ => true,
+    }
+}
+
 impl DdlBinder<'_> {
     /// Refuses an object that the role lacks a privilege on.
     pub(super) fn may_use(&self, id: ObjectId, wanted: Privileges) -> Result<()> {
