@@ -1,6 +1,9 @@
 //! Schema changes beside an open block that has changed the schema.
 
+use std::sync::Arc;
+
 use super::{World, run_block};
+use meridian_plan::{StatementPlan, parse, plan_statement};
 use meridian_session::Session;
 
 async fn run(session: &mut Session, sql: &str) -> String {
@@ -68,6 +71,24 @@ async fn a_cascade_to_a_column_waits_for_a_block_that_indexes_it() {
     run(&mut a, "commit").await;
     run(&mut b, "reset lock_timeout").await;
     run(&mut b, "drop type e cascade").await;
+    run(&mut b, "insert into x values (1)").await;
+}
+
+/// The index commits between the drop's plan and its run, so the plan's list of dependents lacks it.
+#[tokio::test]
+async fn a_cascade_to_a_column_is_planned_again_after_a_new_index() {
+    let (_world, mut a, mut b) = world().await;
+    run(&mut a, "create table x (id int primary key, m e)").await;
+    let (sql, services) = ("drop type public.e cascade", b.ddl_services());
+    let (catalog, parsed) = (services.catalog.latest(), parse(sql).unwrap());
+    let planned =
+        services.context.plan(&catalog, &services.mandate.database, |ctx| plan_statement(&ctx, &parsed[0]));
+    let planned = Arc::new(planned.unwrap());
+    let StatementPlan::Ddl(ddl) = &planned.plan else { panic!("DROP is a schema change") };
+    run(&mut a, "create index on x (m, id)").await;
+    let error = services.run(ddl, &planned).await.unwrap_err();
+    assert!(meridian_exec::is_retry(&error), "{error:?}");
+    run(&mut b, sql).await;
     run(&mut b, "insert into x values (1)").await;
 }
 
