@@ -1,4 +1,4 @@
-//! ALTER TABLE: computes the new descriptor and the work on existing rows, and chooses how to run the change.
+//! ALTER TABLE: computes the new descriptor and the work on existing rows.
 
 mod family;
 mod layout;
@@ -12,16 +12,13 @@ use meridian_catalog::{
 };
 use meridian_datum::{Batch, Column, DataType, Datum, Result, SqlError};
 use meridian_exec::{Ctx, Statement};
-use meridian_plan::ddl::{
-    AlterAction, Dropped, NewColumn, needs_transaction, only_unique, relabelled, writers_wait,
-};
-use meridian_plan::{Expr, PlannedStatement};
+use meridian_plan::Expr;
+use meridian_plan::ddl::{AlterAction, Dropped, NewColumn, relabelled};
 use meridian_types::Gate;
 
 use crate::failed_row::naming_row;
-use crate::scaffold::Obstacle;
 use crate::violations::{has_nulls, is_violated};
-use crate::{DdlServices, constrain, create, foreign_key, index, replace, rewrite, sequence};
+use crate::{DdlServices, create, foreign_key, index, replace, rewrite, sequence};
 
 /// The combined effect of the actions of one ALTER TABLE.
 #[derive(Clone, Debug)]
@@ -662,50 +659,6 @@ impl Alteration {
             self.not_null.push(self.slots.len() - 1);
         }
     }
-}
-
-/// Runs ALTER TABLE outside a transaction block, by the least disruptive method that fits its actions.
-pub(crate) async fn online(
-    services: &DdlServices,
-    table: &TableRef,
-    actions: &[AlterAction],
-    planned: &Arc<PlannedStatement>,
-) -> Result<()> {
-    meridian_exec::table::check_writable(table)?;
-    // A session runs such changes in its transaction. Jobs have none.
-    if needs_transaction(table, actions) {
-        let what =
-            "a foreign key in a change that also rewrites the table's rows or makes the key it refers to";
-        return Err(SqlError::unsupported(what).with_hint("Make the changes one by one."));
-    }
-    // A statement that only adds unique constraints is an index build.
-    if let Some(indexes) = only_unique(actions) {
-        return index::create(services, table, &indexes).await;
-    }
-    let alteration = plan(services, &services.reading(planned).await?, table, actions).await?;
-    if alteration.is_metadata_only() {
-        let changes = alteration.changes(services, table).await?;
-        return services.change(changes).await.map(drop);
-    }
-    if let Some(table) = foreign_key::make_finders(services, table, &alteration).await? {
-        return Box::pin(online(services, &table, actions, planned)).await;
-    }
-    let dropped = &alteration.dropped;
-    if !dropped.tables.is_empty() || !dropped.objects.is_empty() || !alteration.publications.is_empty() {
-        let what = "DROP COLUMN ... CASCADE together with an action that looks at rows";
-        return Err(SqlError::unsupported(what).with_hint("Make the changes one by one."));
-    }
-    if writers_wait(table, actions)
-        || alteration.rewrites && replace::needs_formats(services, alteration.conversions())
-    {
-        services.refuse_locking(table, &Obstacle::OfSession)?;
-        services.announce_locking(table, &Obstacle::OfSession).await?;
-        return rewrite::online(services, table, alteration, planned).await;
-    }
-    if alteration.rewrites {
-        return replace::online(services, table, &alteration, planned).await;
-    }
-    constrain::online(services, table, alteration, planned).await
 }
 
 /// Checks, rewrites and backfills the table's rows inside the statement's own transaction.

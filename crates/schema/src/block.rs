@@ -10,7 +10,7 @@ use meridian_exec::Statement;
 use meridian_exec::for_schema::fill_table;
 use meridian_exec::table::check_writable;
 use meridian_kv_api::{KvTxn, LockWait};
-use meridian_plan::ddl::{AlterAction, CreateTable, Ddl, Dropped};
+use meridian_plan::ddl::{CreateTable, Ddl, Dropped};
 use meridian_types::Timestamp;
 
 use crate::closing::Manner;
@@ -174,15 +174,8 @@ impl DdlServices {
                     outcome.notices.extend(notice);
                 }
                 Ddl::DropIndex { indexes } => {
-                    // ALTER TABLE builds the replacement that a foreign key needs. Of several indexes, any may be the
-                    // last one that serves a key.
-                    let has_keys = indexes.iter().any(|(table, _)| !table.foreign_keys.is_empty());
-                    if has_keys && indexes.iter().any(|(table, id)| table.exceeds_finder(*id)) {
-                        let alter = |(table, index): &(meridian_catalog::TableRef, _)| Ddl::AlterTable {
-                            table: table.clone(),
-                            actions: vec![AlterAction::DropUnique { index: *index }],
-                        };
-                        let steps: Vec<Ddl> = indexes.iter().map(alter).collect();
+                    let steps = index::drops_as_alterations(indexes);
+                    if !steps.is_empty() {
                         return self.run_several(&steps, statement, committed).await;
                     }
                     let changes = index::remove(self, indexes).await?;

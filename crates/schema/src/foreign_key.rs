@@ -109,8 +109,6 @@ pub(crate) async fn add_finders(services: &DdlServices, table: &mut TableDesc) -
 pub(crate) fn name_finder(table: &mut TableDesc, new: &NewIndex) -> bool {
     let is_plain = new.method == AccessMethod::Btree
         && !new.unique
-        && !new.is_constraint
-        && new.excluded.is_none()
         && new.expressions.is_empty()
         && new.storing.is_empty()
         && new.parts.iter().all(|part| part.collation.is_none() && part.class.is_none() && !part.nulls_apart)
@@ -194,13 +192,6 @@ pub(crate) fn remove_index(table: &mut TableDesc, id: IndexId) -> bool {
     (index.is_internal, index.name) = (true, key.name.clone());
     table.indexes.insert(at, index);
     false
-}
-
-/// Whether a foreign key finds its rows by an index alone that can't stay for it as a hidden one.
-pub(crate) fn needs_another(table: &TableDesc, id: IndexId) -> bool {
-    let mut rest = table.clone();
-    rest.indexes.retain(|i| i.id != id);
-    table.exceeds_finder(id) && table.indexed_keys().any(|k| rest.finder(k).is_none())
 }
 
 /// The changes that give each foreign key an index again, on the catalog that a DROP ... CASCADE has left.

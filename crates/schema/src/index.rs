@@ -13,10 +13,11 @@ use meridian_exec::for_schema::{Exclusion, key_text};
 use meridian_exec::table::{IndexReader, IndexWriter};
 use meridian_exec::{Statement, sql_error};
 use meridian_kv_api::{KvTxn, KvWrite, Locking, NewRows};
-use meridian_plan::ddl::NewIndex;
+use meridian_plan::ddl::{AlterAction, Ddl, NewIndex};
 use meridian_tuning::{shortcut, tunable};
 use meridian_types::{Key, KeyValues};
 
+use crate::alter::Alteration;
 use crate::jobs::{Directive, Running, cancelled, is_outage};
 use crate::labels::with_new_labels;
 use crate::rows::RowPages;
@@ -41,27 +42,18 @@ pub(crate) fn expression_columns(desc: &mut TableDesc, new: &NewIndex) -> Vec<Co
     (first..desc.next_column).map(ColumnId).collect()
 }
 
-/// Adds an index to a table's next version; `None` where it has one like that already, which was made for a foreign key and
-/// gets a name now.
-async fn add(
-    services: &DdlServices,
-    desc: &mut TableDesc,
-    new: &NewIndex,
-    state: IndexState,
-) -> Result<Option<IndexId>> {
-    if foreign_key::name_finder(desc, new) {
-        return Ok(None);
-    }
+/// Adds an index to a table's next version.
+async fn add(services: &DdlServices, desc: &mut TableDesc, new: &NewIndex) -> Result<IndexId> {
     let mut ids: Vec<_> = desc.columns.iter().map(|c| c.id).collect();
     ids.extend(expression_columns(desc, new));
     let id = IndexId(desc.next_index);
     desc.next_index += 1;
-    let mut index = create::index(services, new, id, &ids, state).await?;
+    let mut index = create::index(services, new, id, &ids, IndexState::Public).await?;
     index.near = near::learn(services, desc, &index).await?;
     desc.indexes.push(index);
     desc.lay_out_indexes(id);
     desc.set_index_parameters(id, &new.parameters);
-    Ok(Some(id))
+    Ok(id)
 }
 
 /// A copy of an index under the table's next numbers, which has no entries yet.
@@ -102,7 +94,7 @@ pub(crate) async fn renew(
     Ok(Some(desc.indexes[at].id))
 }
 
-/// A table with more indexes that are readable at once: their entries are written in the same transaction.
+/// A table's next version with more indexes, and those of them that have to be filled.
 pub(crate) async fn add_public(
     services: &DdlServices,
     table: &TableDesc,
@@ -111,23 +103,23 @@ pub(crate) async fn add_public(
     let mut desc = table.next();
     let mut ids = Vec::with_capacity(news.len());
     for new in news {
-        ids.extend(add(services, &mut desc, new, IndexState::Public).await?);
+        // A job that fails at another index would not take the name back.
+        if news.len() > 1 || !foreign_key::name_finder(&mut desc, new) {
+            ids.push(add(services, &mut desc, new).await?);
+        }
     }
     Ok((desc, ids))
 }
 
-/// CREATE INDEX while the table is in use; several at once are one job.
-pub(crate) async fn create(services: &DdlServices, table: &TableRef, news: &[&NewIndex]) -> Result<()> {
-    meridian_exec::table::check_writable(table)?;
-    let mut desc = table.next();
-    let first = IndexId(desc.next_index);
-    for new in news {
-        add(services, &mut desc, new, IndexState::WriteOnly).await?;
-    }
-    if desc.next_index == first.0 {
-        return services.change(vec![CatalogChange::ReplaceTable(Box::new(desc))]).await.map(drop);
-    }
-    make(services, table, desc, first).await
+/// Fills the new indexes of a change that does nothing else, in one job. The hidden indexes that they replace stay until
+/// its end.
+pub(crate) async fn build(services: &DdlServices, old: &TableRef, alteration: Alteration) -> Result<()> {
+    let Alteration { table: mut first, new_indexes, .. } = alteration;
+    let new = first.indexes.iter().filter(|index| new_indexes.contains(&index.id)).cloned();
+    let unfilled = new.map(|index| IndexDesc { state: IndexState::WriteOnly, ..index });
+    let indexes: Vec<IndexDesc> = old.indexes.iter().cloned().chain(unfilled).collect();
+    first.indexes = indexes;
+    make(services, old, first, IndexId(old.next_index)).await
 }
 
 /// Makes the indexes from `first` on that a table's next version has.
@@ -190,6 +182,20 @@ pub(crate) async fn run(services: &DdlServices, running: &Running, ids: &[IndexI
             Err(e) => return Err(e),
         }
     }
+}
+
+/// DROP INDEX as changes of tables, if a foreign key may need a replacement; else nothing. Of several indexes, any may be
+/// the last one that serves a key.
+pub(crate) fn drops_as_alterations(indexes: &[(TableRef, IndexId)]) -> Vec<Ddl> {
+    let has_keys = indexes.iter().any(|(table, _)| !table.foreign_keys.is_empty());
+    if !has_keys || !indexes.iter().any(|(table, id)| table.exceeds_finder(*id)) {
+        return Vec::new();
+    }
+    let alter = |(table, index): &(TableRef, IndexId)| Ddl::AlterTable {
+        table: table.clone(),
+        actions: vec![AlterAction::DropUnique { index: *index }],
+    };
+    indexes.iter().map(alter).collect()
 }
 
 /// Tables without some of their indexes, and the removal of the entries. From the moment on at which the change takes

@@ -6,7 +6,8 @@
 //!
 //! # Online changes
 //! A change that must read or rewrite rows takes several activations. The steps after the first belong to a job
-//! (`jobs`), which another node continues if this one dies. The job holds all that it relies on (`holds`).
+//! (`jobs`), which another node continues if this one dies. The job holds all that it relies on (`holds`). Every
+//! change of a table is drafted, and gets its method, in `scaffold::method` (docs/decisions/0203).
 //!
 //! - `index`, `backfill`: CREATE INDEX adds a write-only index, backfills it, validates it if it is unique, and then
 //!   makes it public.
@@ -110,7 +111,7 @@ use meridian_exec::{
     Statement, sql_error,
 };
 use meridian_kv_api::{Cluster, Kv, KvTxn, ReadBound, ReadOnlyOptions};
-use meridian_plan::ddl::{AlterAction, Ddl, NewIndex};
+use meridian_plan::ddl::Ddl;
 use meridian_plan::planned::CommandTag;
 use meridian_plan::{PlannedStatement, StatementPlan};
 use meridian_types::Timestamp;
@@ -368,21 +369,15 @@ impl DdlServices {
             }
             match ddl {
                 Ddl::Nothing => {}
-                Ddl::CreateIndex { table, index, more, .. } => {
-                    let indexes: Vec<&NewIndex> = std::iter::once(index).chain(more).collect();
-                    index::create(self, table, &indexes).await?;
+                Ddl::CreateIndex { table, .. } | Ddl::AlterTable { table, .. } => {
+                    Box::pin(self.change_table_alone(ddl, table, planned)).await?;
                 }
-                Ddl::DropIndex { indexes } => match indexes.as_slice() {
-                    // ALTER TABLE builds the replacement index that the foreign key needs.
-                    [(table, index)] if foreign_key::needs_another(table, *index) => {
-                        alter::online(self, table, &[AlterAction::DropUnique { index: *index }], planned)
-                            .await?;
+                Ddl::DropIndex { indexes } => match index::drops_as_alterations(indexes).as_slice() {
+                    [change @ Ddl::AlterTable { table, .. }] => {
+                        Box::pin(self.change_table_alone(change, table, planned)).await?;
                     }
                     _ => drop(self.change(index::remove(self, indexes).await?).await?),
                 },
-                Ddl::AlterTable { table, actions } => {
-                    alter::online(self, table, actions, planned).await?;
-                }
                 Ddl::AlterDomain(altered) => domain::online(self, altered, planned).await?,
                 Ddl::Several(_) | Ddl::CreateTableAs { .. } | Ddl::Refresh { .. } | Ddl::Truncate { .. } => {
                     return Err(SqlError::internal("this statement runs in the session's transaction"));

@@ -22,7 +22,7 @@ use meridian_plan::{ContextReads, Expr, PlannedStatement};
 use crate::alter::Alteration;
 use crate::jobs::{Directive, Running};
 use crate::rows::RowPages;
-use crate::{DdlServices, backfill, rewrite};
+use crate::{DdlServices, backfill};
 
 /// `true` if a conversion may depend on a format that the session has changed. A successor has only the session's time
 /// zone and date style, so its writers would compute other values.
@@ -100,7 +100,6 @@ pub(crate) async fn online(
     planned: &Arc<PlannedStatement>,
 ) -> Result<()> {
     let statement = services.reading(planned).await?;
-    rewrite::check_apart(&statement.catalog, old, alteration)?;
     let transition = Transition { before: old.as_ref().clone(), after: alteration.table.clone() };
     let replaced = transition.replaced(alteration.successor(services));
     check_first_page(&statement, &replaced).await?;

@@ -235,3 +235,53 @@ async fn the_hidden_index_of_a_foreign_key_does_not_stand_in_for_a_constraint() 
         }
     }
 }
+
+#[tokio::test]
+async fn a_cascade_combines_with_actions_that_check_rows() {
+    for (checked, state) in
+        [("ADD CHECK (n > 0)", "23514"), ("ADD c int NOT NULL DEFAULT nothing()", "23502")]
+    {
+        for route in ROUTES {
+            let world = World::new().await;
+            let s = &mut world.session().await;
+            run(s, "CREATE TABLE t (id int PRIMARY KEY, n int, a int); INSERT INTO t VALUES (1, 0, 0)").await;
+            run(
+                s,
+                "CREATE FUNCTION nothing() RETURNS int STABLE LANGUAGE plpgsql AS 'BEGIN RETURN NULL; END'",
+            )
+            .await;
+            run(s, "CREATE VIEW v AS SELECT a FROM t").await;
+            let views = "SELECT count(*) FROM pg_views WHERE viewname = 'v'";
+            let sql = format!("ALTER TABLE t DROP a CASCADE, {checked}");
+            assert_eq!(change(&world, route, &sql).await.as_deref(), Some(state), "{route:?}: {sql}");
+            assert_eq!(value(s, views).await, "1", "{route:?}: {sql}");
+            run(s, "DELETE FROM t").await;
+            assert_eq!(change(&world, route, &sql).await, None, "{route:?}: {sql}");
+            assert_eq!(value(s, views).await, "0", "{route:?}: {sql}");
+        }
+    }
+}
+
+#[tokio::test]
+async fn a_cascade_to_a_policy_stops_no_writer_while_rows_are_checked() {
+    let world = World::new().await;
+    let s = &mut world.session().await;
+    run(s, "SET CLUSTER SETTING schema_changes.small_table_rows = 0").await;
+    run(s, "CREATE TABLE t (id int PRIMARY KEY, n int, a int); INSERT INTO t VALUES (1, 1, 1)").await;
+    run(s, "CREATE POLICY own ON t USING (a > 0)").await;
+    run(s, "SET schema_change_locking = 'refuse'").await;
+    run(s, "ALTER TABLE t DROP a CASCADE, ADD CHECK (n > 0)").await;
+    assert_eq!(value(s, "SELECT count(*) FROM pg_policies").await, "0");
+}
+
+#[tokio::test]
+async fn a_failed_build_of_several_indexes_names_no_hidden_one() {
+    let world = World::new().await;
+    let s = &mut world.session().await;
+    run(s, "CREATE TABLE p (id int PRIMARY KEY); INSERT INTO p VALUES (1)").await;
+    run(s, "CREATE TABLE t (id int PRIMARY KEY, p int REFERENCES p, n int)").await;
+    run(s, "INSERT INTO t VALUES (1, 1, 1), (2, 1, 1)").await;
+    let sql = "CREATE INDEX by_p ON t (p); CREATE UNIQUE INDEX by_n ON t (n)";
+    assert_eq!(change(&world, Route::Job, sql).await.as_deref(), Some("23505"));
+    assert_eq!(value(s, "SELECT count(*) FROM pg_indexes WHERE indexname = 'by_p'").await, "0");
+}

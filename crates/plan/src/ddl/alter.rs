@@ -532,8 +532,14 @@ pub fn needs_transaction(table: &TableDesc, actions: &[AlterAction]) -> bool {
         AlterAction::DropUnique { index } => serves_key(index),
         _ => false,
     };
-    let is_job =
-        || moves_rows() || actions.iter().any(|action| action.reads_rows() || takes_key_index(action));
+    // A default or a generation expression may turn out to be NULL.
+    let may_refuse_null = |action: &AlterAction| match action {
+        AlterAction::AddColumn { column, .. } => !column.nullable,
+        AlterAction::SetExpression { .. } => true,
+        _ => false,
+    };
+    let checks_rows = || actions.iter().any(|a| a.reads_rows() || may_refuse_null(a) || takes_key_index(a));
+    let is_job = || moves_rows() || checks_rows();
     // A job that moves no row evaluates its checks on the old columns. A scaffold has the new ones.
     let reads_changed_row = |check: &str| {
         let changes = |action: &AlterAction| match action {
@@ -557,7 +563,9 @@ pub fn needs_transaction(table: &TableDesc, actions: &[AlterAction]) -> bool {
         // Only a scaffold can make writers heed a condition that the table does not keep.
         AlterAction::LookAtRows { .. } => true,
         // A job commits only its table, and could not bring the dependents back if it failed.
-        AlterAction::DropUsers(_) => is_job(),
+        AlterAction::DropUsers(_) => true,
+        // A job would stop the writers, and a scaffold does not.
+        AlterAction::DropParts(_) => checks_rows() && !actions.iter().any(AlterAction::rewrites),
         AlterAction::DropForeignKey { table: child, .. } => *child != table.id && is_job(),
         // Jobs commit only the table itself, and a rewrite keeps the hints that it finds.
         AlterAction::SetLineage(_) => true,

@@ -1,4 +1,5 @@
-//! Decides how a statement of a block treats a table's rows. Execution, its NOTICE and EXPLAIN all ask [`Site::choose`].
+//! Drafts a change of a table, and decides how it treats the rows (docs/decisions/0203). Lone statements, blocks, and
+//! EXPLAIN in a block all ask [`Site::choose`].
 
 use std::fmt;
 use std::sync::Arc;
@@ -6,25 +7,37 @@ use std::sync::Arc;
 use meridian_catalog::{CatalogSnapshot, TableDesc, TableId, TableRef};
 use meridian_datum::{Result, SqlError, SqlState};
 use meridian_exec::Statement;
-use meridian_plan::ddl::{AlterAction, Ddl, NewIndex};
+use meridian_plan::ddl::{AlterAction, Ddl, NewIndex, only_unique, writers_wait};
 use meridian_types::{Gate, Span};
 
 use super::design::{self, Stage};
 use super::{Chosen, needless};
 use crate::alter::{self, Alteration};
-use crate::{DdlServices, foreign_key, index, rewrite, rows};
+use crate::{DdlServices, foreign_key, index, replace, rewrite, rows};
 
 /// The client is told about the lock of a table with so many rows. Writers of a smaller one hardly notice the work.
 const NOTICE_ROWS: usize = 100;
 
-/// The way in which a statement of a block works on rows.
+/// The way in which a statement works on rows.
 pub(super) enum Method {
     /// In the transaction, and no writer waits: there is no work, or the table has no other writers.
     Direct,
-    /// By a job, in these stages.
+    /// By a block's job, in these stages.
     Scaffold(Vec<Stage>),
-    /// In the transaction, under a lock that stops writers until it ends.
+    /// By a lone statement's job, which can be paused, and which outlives its client and its node.
+    Job(JobKind),
+    /// Under a lock that stops writers until the change commits.
     Locking(Obstacle),
+}
+
+/// What the job of a lone statement does.
+pub(super) enum JobKind {
+    /// Fills new indexes, and nothing else.
+    Indexes,
+    /// Validates the rows where they are, and fills the new indexes.
+    Constraints,
+    /// Moves the rows to a successor.
+    Successor,
 }
 
 /// The reason why a change stops writers.
@@ -66,10 +79,10 @@ impl fmt::Display for Obstacle {
     }
 }
 
-/// The surroundings of a block's change of one committed table.
+/// The surroundings of a change of one committed table.
 pub(super) struct Site<'a> {
     pub(super) services: &'a DdlServices,
-    /// Has the block's transaction, and its catalog before the change.
+    /// Has the block's transaction, and its catalog before the change. For a lone statement it only reads.
     pub(super) statement: &'a Statement,
     pub(super) committed: &'a CatalogSnapshot,
     /// The stored descriptors that have a scaffold of the block.
@@ -109,10 +122,14 @@ pub(super) fn actions_of(ddl: &Ddl) -> &[AlterAction] {
 }
 
 impl Site<'_> {
-    /// The effect of a statement on the block's descriptor `table`, and the method for its rows.
+    /// The effect of a statement on `table`, the descriptor that it sees, and the method for its rows.
     pub(super) async fn choose(&self, ddl: &Ddl, table: TableRef) -> Result<Chosen> {
         let mut alteration = alteration(self.services, self.statement, ddl, &table).await?;
         rewrite::check_apart(&self.statement.catalog, &table, &alteration)?;
+        if self.services.block.is_none() {
+            let method = self.method_alone(ddl, &table, &alteration);
+            return Ok(Chosen { table, alteration, method });
+        }
         if self.is_unchanged(&table) {
             needless::skip(self, &table, &mut alteration).await;
         }
@@ -126,6 +143,24 @@ impl Site<'_> {
             stages.map_or_else(Method::Locking, Method::Scaffold)
         };
         Ok(Chosen { table, alteration, method })
+    }
+
+    /// The method of a statement without a transaction, whose job commits the draft.
+    fn method_alone(&self, ddl: &Ddl, table: &TableDesc, alteration: &Alteration) -> Method {
+        let actions = actions_of(ddl);
+        if alteration.is_metadata_only() {
+            Method::Direct
+        } else if matches!(ddl, Ddl::CreateIndex { .. }) || only_unique(actions).is_some() {
+            Method::Job(JobKind::Indexes)
+        } else if writers_wait(table, actions)
+            || alteration.rewrites && replace::needs_formats(self.services, alteration.conversions())
+        {
+            Method::Locking(Obstacle::OfSession)
+        } else if alteration.rewrites {
+            Method::Job(JobKind::Successor)
+        } else {
+            Method::Job(JobKind::Constraints)
+        }
     }
 
     /// A job sees committed rows only, and is of no use once the writers wait.

@@ -11,10 +11,12 @@
 //! - **M-4.** No scaffold outlives its block by more than a job's lease and one activation.
 //!
 //! `method` decides how a statement treats the rows, `design` derives its scaffold, and `job` builds and undoes it.
-//! This file keeps the block's list of steps, which savepoints shorten and retries reuse.
+//! `lone` runs a statement that has no block. This file keeps the block's list of steps, which savepoints shorten and
+//! retries reuse.
 
 mod design;
 mod job;
+mod lone;
 mod method;
 mod needless;
 mod numbers;
@@ -325,6 +327,7 @@ impl DdlServices {
                 Method::Direct => Progress::Direct,
                 Method::Locking(_) => Progress::Locked,
                 Method::Scaffold(_) => Progress::Building,
+                Method::Job(_) => unreachable!("a block builds on scaffolds"),
             },
         });
         if let Method::Locking(obstacle) = &method {
@@ -393,7 +396,7 @@ impl DdlServices {
         let is_alike = match chosen.method {
             Method::Direct => earlier.progress == Progress::Direct && is_light,
             Method::Scaffold(_) => earlier.progress == Progress::Ready,
-            Method::Locking(_) => false,
+            Method::Job(_) | Method::Locking(_) => false,
         };
         chosen.alteration.adopt_family(method::actions_of(ddl), &earlier.result);
         let is_alike = is_alike && chosen.alteration.adopt_sequences(&earlier.numbered);
