@@ -28,10 +28,10 @@ pub use built_in::{
 };
 pub use dumps::{check_dump_of_catalog, check_dump_of_subscriptions, check_dump_of_tables, warnings_of_dump};
 pub use functions::{
-    AdvisoryAction, AdvisoryCall, CatalogFunction, PAGE_BYTES, Pretty, SEQUENCE_PARAMETERS, SYSTEM_USER,
-    SessionInfo, Speller, access_items, access_list_of, bytes_per_row, evaluate, has_large_object_privilege,
-    in_pages, in_version, lookup_catalog_function, open_path, parse_reg, reg_input, reg_output, reg_text,
-    shows_regions, split_name, within_database,
+    AdvisoryAction, AdvisoryCall, CatalogFunction, PAGE_BYTES, Pretty, SYSTEM_USER, SessionInfo, Speller,
+    access_items, access_list_of, bytes_per_row, evaluate, has_large_object_privilege, in_pages, in_version,
+    lookup_catalog_function, open_path, parse_reg, reg_input, reg_output, reg_text, shows_regions,
+    split_name, within_database,
 };
 pub use pg_catalog::constraints::constraint_oid;
 pub use pg_catalog::identity::{Identified, identified};

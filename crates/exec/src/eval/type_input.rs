@@ -36,7 +36,7 @@ pub(super) async fn call(stmt: &Statement, function: CatalogFunction, args: &[Da
         }
         None => vec![Datum::Null; 4],
     };
-    Ok(Datum::Record(fields.into()))
+    Ok(function.record(fields))
 }
 
 /// The error with which a type refuses a text. Other errors, such as a cancellation, end the statement.

@@ -90,7 +90,7 @@ pub(crate) async fn call(stmt: &Statement, function: CatalogFunction, args: &[Da
         other => panic!("{other:?} is not about replication slots"),
     };
     match stmt.session.change_slot(stmt, name, call).await? {
-        Some(confirmed) => Ok(Datum::Record([Datum::from(name), lsn(stmt, confirmed.next())?].into())),
+        Some(confirmed) => Ok(function.record(vec![Datum::from(name), lsn(stmt, confirmed.next())?])),
         None => Ok(Datum::from("")),
     }
 }

@@ -118,17 +118,6 @@ fn property_of(index: &IndexDesc, at: usize, property: &str) -> Option<bool> {
     }
 }
 
-/// The columns of `pg_sequence_parameters`.
-pub const SEQUENCE_PARAMETERS: [(&str, DataType); 7] = [
-    ("start_value", DataType::Int8),
-    ("minimum_value", DataType::Int8),
-    ("maximum_value", DataType::Int8),
-    ("increment", DataType::Int8),
-    ("cycle_option", DataType::Bool),
-    ("cache_size", DataType::Int8),
-    ("data_type", DataType::Oid),
-];
-
 pub(super) fn sequence_parameters(oid: &Datum, scope: Scope<'_>) -> Result<Datum> {
     let oid = oid.expect_int().unwrap_or_default() as u32;
     let Some(s) = scope.snapshot.sequence(meridian_catalog::ObjectId(oid)) else {
@@ -137,7 +126,7 @@ pub(super) fn sequence_parameters(oid: &Datum, scope: Scope<'_>) -> Result<Datum
     };
     let numbers = [s.start, s.min, s.max, s.increment].map(Datum::Int);
     let others = [Datum::Bool(s.cycle), Datum::Int(s.cache), Datum::Int(s.ty.oid().into())];
-    Ok(Datum::Record(numbers.into_iter().chain(others).collect()))
+    Ok(CatalogFunction::SequenceParameters.record(numbers.into_iter().chain(others).collect()))
 }
 
 /// `oidvectortypes`

@@ -1,24 +1,36 @@
 //! The properties of catalog functions that decide who evaluates them, and when.
 
-use meridian_datum::{DataType, Field};
+use meridian_datum::{DataType, Datum, Field, RecordValue};
 
 use super::CatalogFunction;
+use super::signature::R;
 use crate::AdvisoryCall;
 
 impl CatalogFunction {
     /// The type of the result.
     pub fn result_type(self) -> DataType {
-        let record = |names: &str, ty: DataType| {
-            let others = names.split(' ').map(|name| Field::new(name, ty.clone()));
-            DataType::record_of(std::iter::once(Field::new("type", DataType::Text)).chain(others).collect())
-        };
-        match self {
-            CatalogFunction::IdentifyObject => record("schema name identity", DataType::Text),
-            CatalogFunction::ObjectAsAddress => {
-                record("object_names object_args", DataType::array(DataType::Text))
+        use CatalogFunction as F;
+        use DataType::{Bool, Int8, Name, Oid, Text};
+        let (names, types) = match self {
+            F::IdentifyObject => ("type schema name identity", vec![Text; 4]),
+            F::ObjectAsAddress => {
+                ("type object_names object_args", vec![Text, DataType::array(Text), DataType::array(Text)])
             }
-            _ => self.result().data_type(),
-        }
+            F::InputErrorInfo => ("message detail hint sql_error_code", vec![Text; 4]),
+            F::CreateSlot => ("slot_name lsn", vec![Name, R::Lsn.data_type()]),
+            F::AdvanceSlot => ("slot_name end_lsn", vec![Name, R::Lsn.data_type()]),
+            F::SequenceParameters => (
+                "start_value minimum_value maximum_value increment cycle_option cache_size data_type",
+                vec![Int8, Int8, Int8, Int8, Bool, Int8, Oid],
+            ),
+            _ => return self.result().data_type(),
+        };
+        DataType::record_of(names.split(' ').zip(types).map(|(name, ty)| Field::new(name, ty)).collect())
+    }
+
+    /// The result of a function that returns a record. It carries its type, which a parameter of type `record` would lose.
+    pub fn record(self, fields: Vec<Datum>) -> Datum {
+        Datum::Record(RecordValue::of_type(fields, self.result_type()))
     }
 
     /// Whether every call may give another value or has an effect.

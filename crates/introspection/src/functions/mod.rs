@@ -37,7 +37,6 @@ use std::borrow::Cow;
 
 pub use advisory::{AdvisoryAction, AdvisoryCall};
 pub(crate) use define::{check_def, index_def};
-pub use describe::SEQUENCE_PARAMETERS;
 pub use logged::Speller;
 use meridian_catalog::CatalogSnapshot;
 use meridian_datum::{DataType, Datum, Result, SqlError};

@@ -69,7 +69,7 @@ pub(crate) fn evaluate(function: CatalogFunction, args: &[Datum], scope: Scope<'
             [vec![kind], vec![Datum::Null; 2 + usize::from(is_identity)]].concat()
         }
     };
-    Ok(Datum::Record(fields.into()))
+    Ok(function.record(fields))
 }
 
 /// Lists the parts of one object.

@@ -46,11 +46,6 @@ impl PlanDraft {
             Expr::Row(items) => {
                 Some(items.iter().zip(1..).map(|(item, n)| Field::new(format!("f{n}"), item.ty())).collect())
             }
-            Expr::Session { function: meridian_introspection::CatalogFunction::InputErrorInfo, .. } => Some(
-                super::input::ERROR_FIELDS
-                    .map(|name| Field::new(name, meridian_datum::DataType::Text))
-                    .to_vec(),
-            ),
             Expr::Column { index, .. } => self.records.get(index).cloned(),
             _ => None,
         }

@@ -8,9 +8,6 @@ use crate::PlanContext;
 use crate::expr::Expr;
 use crate::lower::Lowerer;
 
-/// The fields of `pg_input_error_info`, all of type `text`.
-pub(super) const ERROR_FIELDS: [&str; 4] = ["message", "detail", "hint", "sql_error_code"];
-
 /// The type that a text names, with its modifier.
 ///
 /// # Errors

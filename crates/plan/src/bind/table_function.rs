@@ -610,15 +610,12 @@ impl Binder<'_> {
                 Ok((SetFunction::Unnest, columns.map(call).to_vec(), outputs))
             }
             // In a select list these are records.
-            "pg_create_logical_replication_slot" | "pg_replication_slot_advance" => {
-                let place = if name == "pg_replication_slot_advance" { "end_lsn" } else { "lsn" };
-                let call = self.call_named(name, args.into_iter().map(|(a, _)| a).collect(), at)?;
-                let lsn = DataType::from_name("pg_lsn").expect("a built-in type");
-                let types = Arc::from([DataType::Name, lsn.clone()]);
-                let outputs = vec![("slot_name".into(), DataType::Name), (place.into(), lsn)];
-                Ok((SetFunction::Given(types), vec![call], outputs))
-            }
-            "pg_identify_object" | "pg_identify_object_as_address" => {
+            "pg_create_logical_replication_slot"
+            | "pg_replication_slot_advance"
+            | "pg_identify_object"
+            | "pg_identify_object_as_address"
+            | "pg_input_error_info"
+            | "pg_sequence_parameters" => {
                 let call = self.call_named(name, args.into_iter().map(|(a, _)| a).collect(), at)?;
                 let outputs: Vec<(Arc<str>, DataType)> =
                     call.ty().fields().iter().map(|f| (Arc::from(f.name.as_str()), f.ty.clone())).collect();
@@ -628,19 +625,7 @@ impl Binder<'_> {
                     outputs,
                 ))
             }
-            "pg_input_error_info" => {
-                let call = self.call_named(name, args.into_iter().map(|(a, _)| a).collect(), at)?;
-                let outputs = super::input::ERROR_FIELDS.map(|n| (Arc::from(n), DataType::Text));
-                Ok((SetFunction::Given(vec![DataType::Text; 4].into()), vec![call], outputs.to_vec()))
-            }
             _ if super::slot_changes::is_named(name) && args.len() >= 3 => self.slot_changes(name, args),
-            "pg_sequence_parameters" => {
-                let call = self.call_named(name, args.into_iter().map(|(a, _)| a).collect(), at)?;
-                let outputs =
-                    meridian_introspection::SEQUENCE_PARAMETERS.map(|(name, ty)| (Arc::from(name), ty));
-                let types = outputs.iter().map(|(_, ty)| ty.clone()).collect();
-                Ok((SetFunction::Given(types), vec![call], outputs.to_vec()))
-            }
             "pg_listening_channels" if args.is_empty() => {
                 let function = CatalogFunction::ListeningChannels;
                 let outputs = vec![(name.into(), DataType::Text)];
