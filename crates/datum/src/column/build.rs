@@ -351,7 +351,7 @@ impl Column {
     ///
     /// # Panics
     /// When the column is not boolean.
-    pub fn true_rows(&self) -> Vec<u32> {
+    pub fn expect_true_rows(&self) -> Vec<u32> {
         let Column::Bool(v) = self else { panic!("a filter must be boolean") };
         // Without a branch, which would be guessed wrongly for every other row.
         let (mut rows, mut count) = (vec![0; v.len()], 0);

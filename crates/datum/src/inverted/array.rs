@@ -55,12 +55,12 @@ pub(super) fn token(element: &Datum) -> Vec<u8> {
     key.as_bytes().to_vec()
 }
 
-fn array(value: &Datum) -> &ArrayValue {
+fn expect_array(value: &Datum) -> &ArrayValue {
     value.expect_array().unwrap_or_else(|| panic!("an array was expected, found {value:?}"))
 }
 
 fn tokens(value: &Datum, out: &mut Tokens) {
-    let elements = array(value).elements();
+    let elements = expect_array(value).elements();
     if elements.is_empty() {
         out.push(EMPTY);
     }

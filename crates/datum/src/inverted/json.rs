@@ -48,13 +48,13 @@ const KEY: u8 = b'k';
 const NULL: u8 = b'n';
 const TRUE: u8 = b't';
 
-fn document(value: &Datum) -> &Jsonb {
+fn expect_document(value: &Datum) -> &Jsonb {
     let Datum::Jsonb(document) = value else { panic!("a jsonb was expected, found {value:?}") };
     document
 }
 
 fn root(value: &Datum) -> Node<'_> {
-    document(value).root()
+    expect_document(value).root()
 }
 
 fn lettered(letter: u8, rest: &[u8]) -> Vec<u8> {

@@ -30,13 +30,13 @@ pub(super) static SIGNATURES: Class = Class {
     ..TRIGRAMS
 };
 
-fn text(value: &Datum) -> &str {
+fn expect_text(value: &Datum) -> &str {
     let written = citext::cases(value).map(|(_, written)| written).or_else(|| value.expect_str());
     written.unwrap_or_else(|| panic!("a text was expected, found {value:?}"))
 }
 
 fn tokens(value: &Datum, out: &mut Tokens) {
-    trigrams(text(value)).iter().for_each(|trigram| out.push(trigram));
+    trigrams(expect_text(value)).iter().for_each(|trigram| out.push(trigram));
 }
 
 /// A pattern of LIKE that matches at least the texts that a regular expression does. It has the literal characters
@@ -63,8 +63,11 @@ fn like_of(regex: &str) -> String {
 
 /// The trigrams that every match of a pattern has.
 fn search(operator: &str, pattern: &Datum) -> Result<Search> {
-    let pattern =
-        if matches!(operator, "~" | "~*") { like_of(text(pattern)) } else { text(pattern).to_owned() };
+    let pattern = if matches!(operator, "~" | "~*") {
+        like_of(expect_text(pattern))
+    } else {
+        expect_text(pattern).to_owned()
+    };
     let pattern = to_lower(&pattern);
     let mut chars = pattern.chars();
     let mut found: Vec<Search> = Vec::new();

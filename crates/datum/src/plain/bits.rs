@@ -1,6 +1,6 @@
 //! `bit(n)` and `bit varying(n)`. A value is kept as its digits, a byte each: their order is that of the type.
 
-use super::{Cast, PlainType, comparisons, in_parentheses, malformed, plain};
+use super::{Cast, PlainType, comparisons, expect_plain, in_parentheses, malformed};
 use crate::cast::CastContext;
 use crate::cast::CastContext::{Explicit, Implicit};
 use crate::datum::Datum;
@@ -129,7 +129,7 @@ fn of_int(value: &Datum, width: u32, length: i32) -> Datum {
 }
 
 fn to_int(value: &Datum, width: usize, name: &str) -> Result<Datum> {
-    let digits = plain(value).bytes();
+    let digits = expect_plain(value).bytes();
     if digits.len() > width {
         return Err(SqlError::out_of_range(name));
     }
@@ -138,12 +138,12 @@ fn to_int(value: &Datum, width: usize, name: &str) -> Result<Datum> {
 }
 
 fn digits(value: &Datum) -> &[u8] {
-    plain(value).bytes()
+    expect_plain(value).bytes()
 }
 
 /// A value of the type that another one has.
 fn like(value: &Datum, digits: Vec<u8>) -> Datum {
-    if plain(value).data_type().same_type(&V.data_type().expect("a definite type")) {
+    if expect_plain(value).data_type().same_type(&V.data_type().expect("a definite type")) {
         VARBIT.value(digits)
     } else {
         BIT.value(digits)
@@ -227,8 +227,8 @@ fn position(a: &[Datum]) -> Datum {
 }
 
 pub(super) const CASTS: &[Cast] = &[
-    Cast { from: B, to: V, context: Implicit, eval: |_, v, _| Ok(VARBIT.value(plain(v).bytes())) },
-    Cast { from: V, to: B, context: Implicit, eval: |_, v, _| Ok(BIT.value(plain(v).bytes())) },
+    Cast { from: B, to: V, context: Implicit, eval: |_, v, _| Ok(VARBIT.value(expect_plain(v).bytes())) },
+    Cast { from: V, to: B, context: Implicit, eval: |_, v, _| Ok(BIT.value(expect_plain(v).bytes())) },
     Cast { from: Ty::Int4, to: B, context: Explicit, eval: |_, v, length| Ok(of_int(v, 32, length)) },
     Cast { from: Ty::Int8, to: B, context: Explicit, eval: |_, v, length| Ok(of_int(v, 64, length)) },
     Cast { from: B, to: Ty::Int4, context: Explicit, eval: |_, v, _| to_int(v, 32, "integer") },

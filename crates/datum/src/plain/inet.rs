@@ -5,7 +5,7 @@
 
 use std::net::{Ipv4Addr, Ipv6Addr};
 
-use super::{Cast, PlainType, comparisons, in_parentheses, keep, malformed, plain};
+use super::{Cast, PlainType, comparisons, expect_plain, in_parentheses, keep, malformed};
 use crate::cast::CastContext::{Assignment, Implicit};
 use crate::datum::Datum;
 use crate::error::{Result, SqlError};
@@ -135,7 +135,7 @@ impl Address {
 }
 
 fn address(value: &Datum) -> Address {
-    Address::of(plain(value).bytes())
+    Address::of(expect_plain(value).bytes())
 }
 
 /// `text(inet)`: always with the mask.
@@ -301,7 +301,7 @@ fn holds(a: &Datum, b: &Datum, strictly: bool) -> Result<Datum> {
 }
 
 pub(super) const CASTS: &[Cast] = &[
-    Cast { from: C, to: I, context: Implicit, eval: |_, v, _| Ok(INET.value(plain(v).bytes())) },
+    Cast { from: C, to: I, context: Implicit, eval: |_, v, _| Ok(INET.value(expect_plain(v).bytes())) },
     Cast { from: I, to: C, context: Assignment, eval: |_, v, _| Ok(address(v).network().cidr()) },
     Cast { from: I, to: Ty::Text, context: Assignment, eval: |_, v, _| Ok(whole(v)) },
     Cast { from: I, to: Ty::Varchar, context: Assignment, eval: |_, v, _| Ok(whole(v)) },

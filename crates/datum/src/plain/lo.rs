@@ -1,6 +1,6 @@
 //! The type of the extension `lo`: an `oid` that is known to be a large object's.
 
-use super::{Cast, PlainType, comparisons, plain};
+use super::{Cast, PlainType, comparisons, expect_plain};
 use crate::cast::CastContext::{Assignment, Implicit};
 use crate::datum::Datum;
 use crate::error::{Result, SqlError};
@@ -28,7 +28,7 @@ pub(super) static LO: PlainType = PlainType {
 const L: Ty = Ty::Plain(&LO);
 
 fn to_oid(value: &Datum) -> Datum {
-    Datum::Int(plain(value).bytes().iter().fold(0, |n, byte| n << 8 | i64::from(*byte)))
+    Datum::Int(expect_plain(value).bytes().iter().fold(0, |n, byte| n << 8 | i64::from(*byte)))
 }
 
 fn of_number(value: &Datum) -> Result<Datum> {

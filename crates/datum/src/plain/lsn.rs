@@ -1,6 +1,6 @@
 //! `pg_lsn`: a place in a log, as two hexadecimal numbers.
 
-use super::{PlainType, comparisons, in_parentheses, keep, malformed, plain};
+use super::{PlainType, comparisons, expect_plain, in_parentheses, keep, malformed};
 use crate::datum::Datum;
 use crate::decimal::Decimal;
 use crate::error::{Result, SqlError};
@@ -51,7 +51,7 @@ fn read(text: &str) -> Result<u64> {
 fn of(value: &Datum) -> Decimal {
     match value {
         Datum::Numeric(v) => v.clone(),
-        other => Decimal::from(i128::from(place(plain(other).bytes()))),
+        other => Decimal::from(i128::from(place(expect_plain(other).bytes()))),
     }
 }
 

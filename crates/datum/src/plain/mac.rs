@@ -1,6 +1,6 @@
 //! `macaddr` and `macaddr8`: addresses of network cards, of six and of eight bytes.
 
-use super::{Cast, PlainType, comparisons, in_parentheses, keep, malformed, plain};
+use super::{Cast, PlainType, comparisons, expect_plain, in_parentheses, keep, malformed};
 use crate::cast::CastContext::Implicit;
 use crate::datum::Datum;
 use crate::error::{Result, SqlError};
@@ -140,17 +140,17 @@ fn narrowed(eight: &[u8]) -> Result<Datum> {
 }
 
 fn joined(a: &[Datum], of: &'static PlainType, join: fn(u8, u8) -> u8) -> Result<Datum> {
-    let pairs = plain(&a[0]).bytes().iter().zip(plain(&a[1]).bytes());
+    let pairs = expect_plain(&a[0]).bytes().iter().zip(expect_plain(&a[1]).bytes());
     Ok(of.value(pairs.map(|(x, y)| join(*x, *y)).collect::<Vec<u8>>()))
 }
 
 fn inverted(a: &[Datum], of: &'static PlainType) -> Result<Datum> {
-    Ok(of.value(plain(&a[0]).bytes().iter().map(|b| !b).collect::<Vec<u8>>()))
+    Ok(of.value(expect_plain(&a[0]).bytes().iter().map(|b| !b).collect::<Vec<u8>>()))
 }
 
 /// The maker's part.
 fn truncated(a: &[Datum], of: &'static PlainType) -> Result<Datum> {
-    let bytes = plain(&a[0]).bytes().iter().enumerate();
+    let bytes = expect_plain(&a[0]).bytes().iter().enumerate();
     Ok(of.value(bytes.map(|(i, b)| if i < 3 { *b } else { 0 }).collect::<Vec<u8>>()))
 }
 
@@ -159,9 +159,9 @@ pub(super) const CASTS: &[Cast] = &[
         from: M6,
         to: M8,
         context: Implicit,
-        eval: |_, v, _| Ok(MACADDR8.value(widened(plain(v).bytes()))),
+        eval: |_, v, _| Ok(MACADDR8.value(widened(expect_plain(v).bytes()))),
     },
-    Cast { from: M8, to: M6, context: Implicit, eval: |_, v, _| narrowed(plain(v).bytes()) },
+    Cast { from: M8, to: M6, context: Implicit, eval: |_, v, _| narrowed(expect_plain(v).bytes()) },
 ];
 
 comparisons!(&[M6, M6], &[M8, M8]);
@@ -179,7 +179,7 @@ pub(super) const FUNCTIONS: &[FunctionDef] = &[
     def("trunc", &[M6], M6, |_, a| truncated(a, &MACADDR)),
     def("trunc", &[M8], M8, |_, a| truncated(a, &MACADDR8)),
     def("macaddr8_set7bit", &[M8], M8, |_, a| {
-        let mut bytes = plain(&a[0]).bytes().to_vec();
+        let mut bytes = expect_plain(&a[0]).bytes().to_vec();
         bytes[0] |= 2;
         Ok(MACADDR8.value(bytes))
     }),

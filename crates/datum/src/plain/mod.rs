@@ -608,7 +608,7 @@ fn split_hidden(bytes: &[u8]) -> (&[u8], &[u8]) {
 }
 
 /// The value of a strict function's argument.
-fn plain(datum: &Datum) -> &PlainValue {
+fn expect_plain(datum: &Datum) -> &PlainValue {
     let Datum::Plain(value) = datum else { panic!("a value of a plain type was expected, found {datum:?}") };
     value
 }
@@ -636,7 +636,7 @@ fn malformed(name: &str) -> SqlError {
 }
 
 fn compare(a: &[Datum]) -> Ordering {
-    plain(&a[0]).cmp(plain(&a[1]))
+    expect_plain(&a[0]).cmp(expect_plain(&a[1]))
 }
 
 const EQ: ScalarFn = |_, a| Ok(Datum::Bool(compare(a).is_eq()));

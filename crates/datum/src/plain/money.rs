@@ -1,6 +1,6 @@
 //! `money`: cents. Amounts are written as in the locale C, `$1,234.56`.
 
-use super::{Cast, PlainType, comparisons, in_parentheses, keep, malformed, number, ordered, plain};
+use super::{Cast, PlainType, comparisons, expect_plain, in_parentheses, keep, malformed, number, ordered};
 use crate::cast::CastContext::Assignment;
 use crate::context::EvalContext;
 use crate::datum::Datum;
@@ -110,7 +110,7 @@ fn write(cents: i64) -> String {
 }
 
 fn cents(value: &Datum) -> i64 {
-    number(plain(value).bytes())
+    number(expect_plain(value).bytes())
 }
 
 fn money(cents: i64) -> Datum {

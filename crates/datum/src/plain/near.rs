@@ -9,7 +9,7 @@
 
 use std::sync::Arc;
 
-use super::plain;
+use super::expect_plain;
 use super::vector::sparse::{SPARSEVEC, Sparse};
 use super::vector::{dense, jaccard};
 use crate::datum::Datum;
@@ -142,7 +142,7 @@ fn width_of(dimensions: usize) -> usize {
 
 /// A vector as lists see it: of length 1 where only its direction counts, and with few numbers.
 fn projected(vector: &Datum, distance: Distance) -> Vec<f32> {
-    let sparse = plain(vector).is_of(&SPARSEVEC).then(|| Sparse::of(plain(vector).bytes()));
+    let sparse = expect_plain(vector).is_of(&SPARSEVEC).then(|| Sparse::of(expect_plain(vector).bytes()));
     let (indexes, values): (Vec<u32>, Vec<f32>) = match sparse {
         Some(sparse) if sparse.dimensions > PROJECTED => sparse.entries.into_iter().unzip(),
         _ => (Vec::new(), values(vector)),
@@ -173,20 +173,20 @@ fn projected(vector: &Datum, distance: Distance) -> Vec<f32> {
 }
 
 fn is_bits(vector: &Datum) -> bool {
-    plain(vector).0.of.info.category == crate::TypeCategory::BitString
+    expect_plain(vector).0.of.info.category == crate::TypeCategory::BitString
 }
 
 /// All numbers of a vector that has few enough.
 fn values(vector: &Datum) -> Vec<f32> {
     match is_bits(vector) {
-        true => plain(vector).bytes().iter().map(|digit| f32::from(digit & 1)).collect(),
+        true => expect_plain(vector).bytes().iter().map(|digit| f32::from(digit & 1)).collect(),
         false => dense(vector).unwrap_or_default(),
     }
 }
 
 /// Eight bits in each byte.
 fn packed(bits: &Datum) -> Vec<u8> {
-    plain(bits)
+    expect_plain(bits)
         .bytes()
         .chunks(8)
         .map(|digits| digits.iter().fold(0, |byte, d| (byte << 1) | (d & 1)))
@@ -331,8 +331,8 @@ pub fn sketch(vector: &Datum) -> Vec<u8> {
     if is_bits(vector) {
         return packed(vector);
     }
-    if plain(vector).is_of(&SPARSEVEC) {
-        return plain(vector).bytes().to_vec();
+    if expect_plain(vector).is_of(&SPARSEVEC) {
+        return expect_plain(vector).bytes().to_vec();
     }
     let values = values(vector);
     let (step, steps) = in_steps(&values);
@@ -425,8 +425,8 @@ impl Exact {
 impl Query {
     /// What is searched for.
     pub fn new(distance: Distance, vector: &Datum) -> Query {
-        let exact = match plain(vector).is_of(&SPARSEVEC) {
-            true => Some(Exact::Sparse(Sparse::of(plain(vector).bytes()))),
+        let exact = match expect_plain(vector).is_of(&SPARSEVEC) {
+            true => Some(Exact::Sparse(Sparse::of(expect_plain(vector).bytes()))),
             false => is_bits(vector).then(|| Exact::Bits(packed(vector))),
         };
         let mut values = if exact.is_some() { Vec::new() } else { values(vector) };

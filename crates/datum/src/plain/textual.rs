@@ -1,6 +1,6 @@
 //! Types of extensions whose values are stored as their text.
 
-use super::{PlainType, in_parentheses, keep, plain};
+use super::{PlainType, expect_plain, in_parentheses, keep};
 use crate::datum::Datum;
 use crate::error::{Result, SqlError};
 use crate::format::client_text;
@@ -54,7 +54,7 @@ pub(super) fn stored_text(bytes: &[u8]) -> &str {
 
 /// The text of a value of such a type.
 pub(crate) fn text_of(value: &Datum) -> &str {
-    stored_text(plain(value).bytes())
+    stored_text(expect_plain(value).bytes())
 }
 
 /// The elements of an array that must have no NULL.

@@ -7,7 +7,7 @@
 
 use std::cmp::Ordering;
 
-use super::{Cast, PlainType, comparisons, in_parentheses, keep, malformed, plain};
+use super::{Cast, PlainType, comparisons, expect_plain, in_parentheses, keep, malformed};
 use crate::cast::CastContext::Implicit;
 use crate::datum::Datum;
 use crate::error::{Result, SqlError};
@@ -147,7 +147,7 @@ fn of_row_id(id: &Datum, blocks: Blocks) -> Datum {
 
 /// The only row id that a row with this `ctid` can have.
 fn row_id_of(value: &Datum, blocks: Blocks) -> i64 {
-    match parts(plain(value).bytes()) {
+    match parts(expect_plain(value).bytes()) {
         (WIDE.., offset) => offset as i64,
         (block, offset) => row_id::at(block, offset, blocks.rows as u64),
     }
@@ -199,7 +199,7 @@ pub(super) const NEGATIVE: i64 = 1 << 31;
 
 /// The only key of one whole number that a row with this `ctid` can have.
 fn key_of(value: &Datum, Blocks { rows, alternates, .. }: Blocks) -> i64 {
-    let (block, offset) = parts(plain(value).bytes());
+    let (block, offset) = parts(expect_plain(value).bytes());
     let (number, is_second) = match block as i64 {
         ..0 => return offset as i64,
         block if alternates => (block / 2, block % 2 == 1),
@@ -213,7 +213,7 @@ pub(super) const CASTS: &[Cast] = &[Cast {
     from: T,
     to: Ty::Text,
     context: Implicit,
-    eval: |_, v, _| Ok(Datum::text(write(plain(v).bytes()))),
+    eval: |_, v, _| Ok(Datum::text(write(expect_plain(v).bytes()))),
 }];
 
 comparisons!(&[T, T]);
@@ -233,7 +233,8 @@ const JOIN: ScalarFn = |_, parts| {
 pub(super) const FUNCTIONS: &[FunctionDef] = &[
     def("meridian_low_ctid_key", &[T], Ty::Int8, |_, a| Ok(Datum::Int(key_of(&a[0], LOW)))),
     def("meridian_tid_cut", &[T, T], Ty::Int4, |_, a| {
-        cut(parts(plain(&a[0]).bytes()), parts(plain(&a[1]).bytes())).map(|order| Datum::Int(order as i64))
+        cut(parts(expect_plain(&a[0]).bytes()), parts(expect_plain(&a[1]).bytes()))
+            .map(|order| Datum::Int(order as i64))
     }),
     def("meridian_short_ctid_key", &[T], Ty::Int8, |_, a| Ok(Datum::Int(key_of(&a[0], SHORT)))),
     def("meridian_short_row_ctid", &[Ty::Int8], T, |_, a| Ok(of_row_id(&a[0], SHORT))),
@@ -242,7 +243,8 @@ pub(super) const FUNCTIONS: &[FunctionDef] = &[
     def("meridian_row_ctid", &[Ty::Int8], T, |_, a| Ok(of_row_id(&a[0], LONG))),
     def("meridian_row_ctid_key", &[T], Ty::Int8, |_, a| Ok(Datum::Int(row_id_of(&a[0], LONG)))),
     def("meridian_tid_order", &[T, T], Ty::Int4, |_, a| {
-        order(parts(plain(&a[0]).bytes()), parts(plain(&a[1]).bytes())).map(|order| Datum::Int(order as i64))
+        order(parts(expect_plain(&a[0]).bytes()), parts(expect_plain(&a[1]).bytes()))
+            .map(|order| Datum::Int(order as i64))
     }),
     // The newest version of a row has the `ctid` of the older ones.
     def("currtid2", &[Ty::Text, T], T, |_, a| Ok(a[1].clone())),

@@ -3,7 +3,7 @@
 //! The values of a key's first column fall into *runs*. Within a narrow run the `ctid` only rises or only falls, and all
 //! keys between the narrow runs are wide.
 
-use super::plain;
+use super::expect_plain;
 use super::tid::{self, LOW, NEGATIVE, Place, T, TID, WIDE};
 use crate::column::{Column, IntKind};
 use crate::datum::Datum;
@@ -158,7 +158,7 @@ pub(super) const FUNCTIONS: &[FunctionDef] =
         else {
             return Ok(Datum::Null);
         };
-        let [low, high] = [2, 4].map(|at| tid::parts(plain(&a[at]).bytes()));
+        let [low, high] = [2, 4].map(|at| tid::parts(expect_plain(&a[at]).bytes()));
         let (start, end) =
             shape.span(edge / 2, low, high, reaches_wide(low, a[3].expect_bool() == Some(true)));
         Ok(Datum::Int(if edge % 2 == 0 { start } else { end }))

@@ -2,7 +2,7 @@
 //!
 //! Values sort by the moment in UTC, then from east to west.
 
-use super::{Cast, PlainType, comparisons, malformed, number, ordered, plain};
+use super::{Cast, PlainType, comparisons, expect_plain, malformed, number, ordered};
 use crate::calendar::{US_PER_DAY, US_PER_SECOND};
 use crate::cast::CastContext::{Assignment, Implicit};
 use crate::context::EvalContext;
@@ -70,7 +70,7 @@ fn parts(bytes: &[u8]) -> (i64, i32) {
 }
 
 fn of(value: &Datum) -> (i64, i32) {
-    parts(plain(value).bytes())
+    parts(expect_plain(value).bytes())
 }
 
 fn timetz(us: i64, offset: i32) -> Datum {

@@ -11,7 +11,7 @@ use std::sync::Arc;
 use self::half::{H, HALFVEC};
 use self::sparse::{S, SPARSEVEC, Sparse};
 use super::signature::BITS;
-use super::{Cast, EQ, GE, GT, LE, LT, NE, PlainType, comparisons, malformed, plain};
+use super::{Cast, EQ, GE, GT, LE, LT, NE, PlainType, comparisons, expect_plain, malformed};
 use crate::array::ArrayValue;
 use crate::cast::CastContext::{self, Assignment, Implicit};
 use crate::context::EvalContext;
@@ -197,12 +197,14 @@ fn value(values: impl IntoIterator<Item = f32>) -> Result<Datum> {
 pub(super) fn dense(value: &Datum) -> Result<Vec<f32>> {
     let array = match value {
         Datum::Array(array) => array,
-        _ if plain(value).is_of(&HALFVEC) => return Ok(half::singles(plain(value).bytes()).collect()),
-        _ if plain(value).is_of(&SPARSEVEC) => {
-            let sparse = Sparse::of(plain(value).bytes());
+        _ if expect_plain(value).is_of(&HALFVEC) => {
+            return Ok(half::singles(expect_plain(value).bytes()).collect());
+        }
+        _ if expect_plain(value).is_of(&SPARSEVEC) => {
+            let sparse = Sparse::of(expect_plain(value).bytes());
             return check_count("vector", sparse.dimensions).map(|()| sparse.dense());
         }
-        _ => return Ok(numbers(plain(value).bytes()).collect()),
+        _ => return Ok(numbers(expect_plain(value).bytes()).collect()),
     };
     if array.dimensions().len() > 1 {
         return Err(data_error("array must be 1-D"));
@@ -242,7 +244,7 @@ pub(super) const CASTS: &[Cast] = &[
         from: V,
         to: Float4Array,
         context: Implicit,
-        eval: |_, v, _| Ok(to_array(numbers(plain(v).bytes()))),
+        eval: |_, v, _| Ok(to_array(numbers(expect_plain(v).bytes()))),
     },
     Cast { from: Int4Array, to: V, context: Assignment, eval: |_, v, _| value(dense(v)?) },
     Cast { from: Float4Array, to: V, context: Assignment, eval: |_, v, _| value(dense(v)?) },
@@ -252,7 +254,7 @@ pub(super) const CASTS: &[Cast] = &[
 
 /// The numbers of two vectors of one size.
 fn pairs(a: &[Datum]) -> Result<impl Iterator<Item = (f32, f32)> + '_> {
-    let (left, right) = (plain(&a[0]).bytes(), plain(&a[1]).bytes());
+    let (left, right) = (expect_plain(&a[0]).bytes(), expect_plain(&a[1]).bytes());
     if left.len() != right.len() {
         let message = format!("different vector dimensions {} and {}", left.len() / 4, right.len() / 4);
         return Err(data_error(message));
@@ -266,17 +268,17 @@ fn sum(a: &[Datum], of: fn(f32, f32) -> f32) -> Result<f64> {
 }
 
 fn squares(vector: &Datum) -> f64 {
-    f64::from(numbers(plain(vector).bytes()).map(|x| x * x).sum::<f32>())
+    f64::from(numbers(expect_plain(vector).bytes()).map(|x| x * x).sum::<f32>())
 }
 
 /// The length is summed in doubles, where no square of a single overflows or vanishes.
 fn norm(vector: &Datum) -> f64 {
-    numbers(plain(vector).bytes()).map(|x| f64::from(x).powi(2)).sum::<f64>().sqrt()
+    numbers(expect_plain(vector).bytes()).map(|x| f64::from(x).powi(2)).sum::<f64>().sqrt()
 }
 
 fn normalized(vector: &Datum, norm: f64) -> Result<Datum> {
     let scaled = |v: f32| if norm > 0.0 { (f64::from(v) / norm) as f32 } else { 0.0 };
-    value(numbers(plain(vector).bytes()).map(scaled))
+    value(numbers(expect_plain(vector).bytes()).map(scaled))
 }
 
 fn cosine(a: &[Datum]) -> Result<f64> {
@@ -374,9 +376,9 @@ pub(super) fn jaccard((both, one): (usize, usize)) -> f64 {
 }
 
 const HAMMING: ScalarFn =
-    |_, a| Ok(Datum::Float8(overlap(plain(&a[0]).bytes(), plain(&a[1]).bytes())?.1 as f64));
+    |_, a| Ok(Datum::Float8(overlap(expect_plain(&a[0]).bytes(), expect_plain(&a[1]).bytes())?.1 as f64));
 const JACCARD: ScalarFn =
-    |_, a| Ok(Datum::Float8(jaccard(overlap(plain(&a[0]).bytes(), plain(&a[1]).bytes())?)));
+    |_, a| Ok(Datum::Float8(jaccard(overlap(expect_plain(&a[0]).bytes(), expect_plain(&a[1]).bytes())?)));
 const QUANTIZED: ScalarFn = |ctx, a| {
     let digits: String = dense(&a[0])?.iter().map(|x| if *x > 0.0 { '1' } else { '0' }).collect();
     super::bits::BIT.plain().read(ctx, &digits)
@@ -395,9 +397,10 @@ const COMBINE: ScalarFn = |_, a| match (state(&a[0])?, state(&a[1])?) {
     }
 };
 const COMPARE: ScalarFn = |_, a| Ok(Datum::Int(super::compare(a) as i64));
-const SEND: ScalarFn = |_, a| Ok(Datum::bytea(plain(&a[0]).send()));
+const SEND: ScalarFn = |_, a| Ok(Datum::bytea(expect_plain(&a[0]).send()));
 const FROM: ScalarFn = |ctx, a| converted(ctx, a, V);
-const JOINED: ScalarFn = |_, a| value(numbers(plain(&a[0]).bytes()).chain(numbers(plain(&a[1]).bytes())));
+const JOINED: ScalarFn =
+    |_, a| value(numbers(expect_plain(&a[0]).bytes()).chain(numbers(expect_plain(&a[1]).bytes())));
 const PRODUCT: ScalarFn = |_, a| sum(a, |x, y| x * y).map(Datum::Float8);
 const NEGATIVE_PRODUCT: ScalarFn = |_, a| Ok(Datum::Float8(-sum(a, |x, y| x * y)?));
 const SPHERICAL: ScalarFn =
@@ -438,10 +441,10 @@ pub(super) const FUNCTIONS: &[FunctionDef] = &[
     own("l1_distance", &[V, V], Float8, L1),
     own("cosine_distance", &[V, V], Float8, COSINE),
     own("inner_product", &[V, V], Float8, PRODUCT),
-    own("vector_dims", &[V], Int4, |_, a| Ok(Datum::Int(numbers(plain(&a[0]).bytes()).len() as i64))),
+    own("vector_dims", &[V], Int4, |_, a| Ok(Datum::Int(numbers(expect_plain(&a[0]).bytes()).len() as i64))),
     own("vector_norm", &[V], Float8, |_, a| Ok(Datum::Float8(norm(&a[0])))),
     own("l2_normalize", &[V], V, |_, a| normalized(&a[0], norm(&a[0]))),
-    own("subvector", &[V, Int4, Int4], V, |_, a| value(part(numbers(plain(&a[0]).bytes()), a))),
+    own("subvector", &[V, Int4, Int4], V, |_, a| value(part(numbers(expect_plain(&a[0]).bytes()), a))),
     own("binary_quantize", &[V], BITS, QUANTIZED),
     own("hamming_distance", &[BITS, BITS], Float8, HAMMING),
     own("jaccard_distance", &[BITS, BITS], Float8, JACCARD),
@@ -464,7 +467,7 @@ pub(super) const FUNCTIONS: &[FunctionDef] = &[
     own("vector_combine", &[Float8Array, Float8Array], Float8Array, COMBINE),
     own("vector_avg", &[Float8Array], V, |_, a| average(&a[0])?.map_or(Ok(Datum::Null), value)),
     own("vector_to_float4", &[V, Int4, Bool], Float4Array, |_, a| {
-        Ok(to_array(numbers(plain(&a[0]).bytes())))
+        Ok(to_array(numbers(expect_plain(&a[0]).bytes())))
     }),
     own("vector", &[V, Int4, Bool], V, FROM),
     own("halfvec_to_vector", &[H, Int4, Bool], V, FROM),

@@ -1,6 +1,6 @@
 //! Numbers of transactions and snapshots of them, as values: `xid`, `xid8`, `pg_snapshot`, `txid_snapshot`.
 
-use super::{Cast, PlainType, comparisons, in_parentheses, keep, malformed, plain};
+use super::{Cast, PlainType, comparisons, expect_plain, in_parentheses, keep, malformed};
 use crate::cast::CastContext::{Assignment, Explicit, Implicit};
 use crate::context::EvalContext;
 use crate::datum::Datum;
@@ -146,12 +146,12 @@ fn receive_snapshot(wire: &[u8]) -> Option<Vec<u8>> {
 fn number(value: &Datum) -> u64 {
     match value {
         Datum::Int(n) => *n as u64,
-        other => unsigned(plain(other).bytes()),
+        other => unsigned(expect_plain(other).bytes()),
     }
 }
 
 fn parts(snapshot: &Datum) -> Vec<u64> {
-    numbers(plain(snapshot).bytes()).collect()
+    numbers(expect_plain(snapshot).bytes()).collect()
 }
 
 fn wide(n: u64) -> Datum {

@@ -267,7 +267,7 @@ impl Scope<'_> {
     /// The rows of a view (numbered within it) for which a condition is true.
     fn true_rows(&self, condition: &Expr, view: View<'_>) -> Result<Vec<u32>> {
         Ok(match self.values(condition, view)? {
-            Values::Column(c) => c.true_rows(),
+            Values::Column(c) => c.expect_true_rows(),
             Values::Constant(d) if d.expect_bool() == Some(true) => (0..view.len() as u32).collect(),
             Values::Constant(_) => Vec::new(),
         })

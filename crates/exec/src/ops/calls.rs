@@ -116,7 +116,7 @@ impl CallInput {
         call: &AggregateCall,
         columns: &mut impl Iterator<Item = Column>,
     ) -> CallInput {
-        let rows = call.filter.as_ref().and_then(|_| columns.next()).map(|passes| passes.true_rows());
+        let rows = call.filter.as_ref().and_then(|_| columns.next()).map(|passes| passes.expect_true_rows());
         let mut take = |count: usize| -> Vec<Column> {
             let taken = columns.take(count);
             match &rows {

@@ -4,14 +4,14 @@
 
 use std::f64::consts::{PI, TAU};
 
-use super::{C, CUBE, Cube, float, text};
+use super::{C, CUBE, Cube, expect_float, text};
 use crate::cast::CastContext::Implicit;
 use crate::datum::Datum;
 use crate::error::{Result, SqlError};
 use crate::func::Ty::{self, Float8};
 use crate::func::{FunctionDef, ScalarFn, def};
 use crate::plain::geometry::{POINT, bounds};
-use crate::plain::{Cast, PlainType, plain};
+use crate::plain::{Cast, PlainType, expect_plain};
 use crate::state::SqlState;
 use crate::types::TypeInfo;
 
@@ -81,7 +81,7 @@ const fn own(name: &'static str, args: &'static [Ty], result: Ty, eval: ScalarFn
 }
 
 pub(in crate::plain) const CASTS: &[Cast] = &[
-    Cast { from: E, to: C, context: Implicit, eval: |_, v, _| Ok(CUBE.value(plain(v).bytes())) },
+    Cast { from: E, to: C, context: Implicit, eval: |_, v, _| Ok(CUBE.value(expect_plain(v).bytes())) },
     Cast { from: C, to: E, context: Implicit, eval: |_, v, _| place(&Cube::of(v)) },
 ];
 
@@ -89,10 +89,10 @@ pub(in crate::plain) const OPERATORS: &[FunctionDef] = &[own("<@>", &[P, P], Flo
 
 pub(in crate::plain) const FUNCTIONS: &[FunctionDef] = &[
     own("earth", &[], Float8, |_, _| Ok(Datum::Float8(METRES))),
-    own("sec_to_gc", &[Float8], Float8, |_, a| Ok(Datum::Float8(arc(float(&a[0]))))),
-    own("gc_to_sec", &[Float8], Float8, |_, a| Ok(Datum::Float8(chord(float(&a[0]))))),
+    own("sec_to_gc", &[Float8], Float8, |_, a| Ok(Datum::Float8(arc(expect_float(&a[0]))))),
+    own("gc_to_sec", &[Float8], Float8, |_, a| Ok(Datum::Float8(chord(expect_float(&a[0]))))),
     own("ll_to_earth", &[Float8, Float8], E, |_, a| {
-        let (north, east) = (float(&a[0]) * DEGREE, float(&a[1]) * DEGREE);
+        let (north, east) = (expect_float(&a[0]) * DEGREE, expect_float(&a[1]) * DEGREE);
         let point =
             [METRES * north.cos() * east.cos(), METRES * north.cos() * east.sin(), METRES * north.sin()];
         place(&Cube(point.map(|x| [x, x]).to_vec()))
@@ -107,6 +107,6 @@ pub(in crate::plain) const FUNCTIONS: &[FunctionDef] = &[
     own("earth_distance", &[E, E], Float8, |_, a| {
         Ok(Datum::Float8(arc(Cube::of(&a[0]).distance(&Cube::of(&a[1])))))
     }),
-    own("earth_box", &[E, Float8], C, |_, a| Cube::of(&a[0]).enlarged(chord(float(&a[1])), 3).value()),
+    own("earth_box", &[E, Float8], C, |_, a| Cube::of(&a[0]).enlarged(chord(expect_float(&a[1])), 3).value()),
     own("geo_distance", &[P, P], Float8, MILES_APART),
 ];

@@ -10,7 +10,9 @@
 pub(super) mod earth;
 mod text;
 
-use super::{EQ, GE, GT, LE, LT, NE, PlainType, comparisons, in_parentheses, keep, plain, split_hidden};
+use super::{
+    EQ, GE, GT, LE, LT, NE, PlainType, comparisons, expect_plain, in_parentheses, keep, split_hidden,
+};
 use crate::datum::Datum;
 use crate::error::{Result, SqlError};
 use crate::func::Ty::{self, Bool, Bytea, Float8, Float8Array, Int4, Int4Array};
@@ -58,7 +60,7 @@ pub(crate) struct Cube(Vec<[f64; 2]>);
 impl Cube {
     /// The cube of a value of `cube` or `earth`.
     pub(crate) fn of(value: &Datum) -> Cube {
-        Cube::of_bytes(plain(value).bytes())
+        Cube::of_bytes(expect_plain(value).bytes())
     }
 
     fn of_bytes(bytes: &[u8]) -> Cube {
@@ -174,7 +176,7 @@ fn element_error(message: impl Into<std::borrow::Cow<'static, str>>) -> SqlError
     SqlError::new(SqlState::ARRAY_SUBSCRIPT_ERROR, message)
 }
 
-fn float(value: &Datum) -> f64 {
+fn expect_float(value: &Datum) -> f64 {
     let Datum::Float8(number) = value else { panic!("a double was expected, found {value:?}") };
     *number
 }
@@ -205,7 +207,7 @@ fn joined(a: &[Datum], side: fn([f64; 2], [f64; 2]) -> [f64; 2]) -> Result<Datum
 const EXTENDED: ScalarFn = |_, a| {
     let (mut cube, numbers) =
         if let Datum::Plain(_) = a[0] { (Cube::of(&a[0]), &a[1..]) } else { (Cube(Vec::new()), a) };
-    cube.0.push([float(&numbers[0]), float(&numbers[numbers.len() - 1])]);
+    cube.0.push([expect_float(&numbers[0]), expect_float(&numbers[numbers.len() - 1])]);
     cube.value()
 };
 
@@ -214,7 +216,7 @@ const OF_ARRAYS: ScalarFn = |_, a| {
     if first.len() != second.len() {
         return Err(element_error("UR and LL arrays must be of same length"));
     }
-    Cube(first.iter().zip(second).map(|(a, b)| [float(a), float(b)]).collect()).value()
+    Cube(first.iter().zip(second).map(|(a, b)| [expect_float(a), expect_float(b)]).collect()).value()
 };
 
 /// The coordinates of the first corner, then those of the second.
@@ -288,7 +290,7 @@ pub(super) const FUNCTIONS: &[FunctionDef] = &[
     own("cube_union", &[C, C], C, |_, a| joined(a, |a, b| [a[0].min(b[0]), a[1].max(b[1])])),
     own("cube_inter", &[C, C], C, |_, a| joined(a, |a, b| [a[0].max(b[0]), a[1].min(b[1])])),
     own("cube_enlarge", &[C, Float8, Int4], C, |_, a| {
-        Cube::of(&a[0]).enlarged(float(&a[1]), int(&a[2])).value()
+        Cube::of(&a[0]).enlarged(expect_float(&a[1]), int(&a[2])).value()
     }),
     own("cube_contains", &[C, C], Bool, CONTAINS),
     own("cube_contained", &[C, C], Bool, CONTAINED),
@@ -303,5 +305,5 @@ pub(super) const FUNCTIONS: &[FunctionDef] = &[
     own("cube_gt", &[C, C], Bool, GT),
     own("cube_ge", &[C, C], Bool, GE),
     own("cube_cmp", &[C, C], Int4, |_, a| Ok(Datum::Int(super::compare(a) as i64))),
-    own("cube_send", &[C], Bytea, |_, a| Ok(Datum::bytea(plain(&a[0]).send()))),
+    own("cube_send", &[C], Bytea, |_, a| Ok(Datum::bytea(expect_plain(&a[0]).send()))),
 ];

@@ -1,6 +1,6 @@
 //! The text and the binary form of a cube.
 
-use super::{Cube, DIMENSIONS_MAX, float, too_many};
+use super::{Cube, DIMENSIONS_MAX, expect_float, too_many};
 use crate::error::{Result, SqlError};
 use crate::plain::malformed;
 use crate::{DataType, Datum, EvalContext, SqlState, parse_text, to_text};
@@ -28,7 +28,7 @@ fn parenthesized(text: &str) -> Result<(&str, &str)> {
 fn corner(ctx: &EvalContext, list: &str) -> Result<Vec<f64>> {
     let number = |part: &str| match parse_text(ctx, part, &DataType::Float8) {
         Err(e) if e.state == SqlState::INVALID_TEXT_REPRESENTATION => Err(near(part)),
-        read => read.map(|number| float(&number)),
+        read => read.map(|number| expect_float(&number)),
     };
     if list.split(',').count() > DIMENSIONS_MAX {
         return Err(invalid(too_many()));

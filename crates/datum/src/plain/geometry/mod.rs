@@ -137,7 +137,7 @@ fn two<A: Shape, B: Shape>(a: &[Datum]) -> (A, B) {
     (A::of(&a[0]), B::of(&a[1]))
 }
 
-fn float(value: &Datum) -> f64 {
+fn expect_float(value: &Datum) -> f64 {
     let Datum::Float8(value) = value else { panic!("a double was expected, found {value:?}") };
     *value
 }
@@ -513,7 +513,9 @@ pub(super) const FUNCTIONS: &[FunctionDef] = &[
     def("center", &[B], P, |_, a| Ok(one::<Rect>(a).center()?.datum())),
     def("center", &[C], P, |_, a| Ok(one::<Circle>(a).center.datum())),
     def("circle", &[B], C, |_, a| to_circle_around(&a[0])),
-    def("circle", &[P, Ty::Float8], C, |_, a| Ok(Circle { center: one(a), radius: float(&a[1]) }.datum())),
+    def("circle", &[P, Ty::Float8], C, |_, a| {
+        Ok(Circle { center: one(a), radius: expect_float(&a[1]) }.datum())
+    }),
     def("circle", &[G], C, |_, a| Ok(one::<Polygon>(a).circle()?.datum())),
     def("diagonal", &[B], S, |_, a| to_diagonal(&a[0])),
     def("diameter", &[C], Ty::Float8, |_, a| number(mul(one::<Circle>(a).radius, 2.0)?)),
@@ -553,7 +555,9 @@ pub(super) const FUNCTIONS: &[FunctionDef] = &[
     def("path", &[G], W, |_, a| to_path(&a[0])),
     def("pclose", &[W], W, |_, a| Ok(Path { is_closed: true, ..one(a) }.datum())),
     def("popen", &[W], W, |_, a| Ok(Path { is_closed: false, ..one(a) }.datum())),
-    def("point", &[Ty::Float8, Ty::Float8], P, |_, a| Ok(Point { x: float(&a[0]), y: float(&a[1]) }.datum())),
+    def("point", &[Ty::Float8, Ty::Float8], P, |_, a| {
+        Ok(Point { x: expect_float(&a[0]), y: expect_float(&a[1]) }.datum())
+    }),
     def("point", &[B], P, |_, a| Ok(one::<Rect>(a).center()?.datum())),
     def("point", &[C], P, |_, a| Ok(one::<Circle>(a).center.datum())),
     def("point", &[S], P, segment_center),

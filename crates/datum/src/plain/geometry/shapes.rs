@@ -3,7 +3,7 @@
 use super::inexact::{self as about, add, div, greatest, hypot, is_before, least, mul, sub, unsigned_zero};
 use crate::datum::Datum;
 use crate::error::{Result, SqlError};
-use crate::plain::{PlainType, plain};
+use crate::plain::{PlainType, expect_plain};
 
 /// A type of shapes.
 pub(super) trait Shape: Sized {
@@ -15,7 +15,7 @@ pub(super) trait Shape: Sized {
     fn put(&self, out: &mut Vec<u8>);
 
     fn of(value: &Datum) -> Self {
-        Self::stored(plain(value).bytes())
+        Self::stored(expect_plain(value).bytes())
     }
 
     fn stored(bytes: &[u8]) -> Self {

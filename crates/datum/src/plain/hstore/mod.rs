@@ -7,7 +7,7 @@ mod text;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use super::{Cast, PlainType, PlainValue, comparisons, in_parentheses, keep, malformed, plain};
+use super::{Cast, PlainType, PlainValue, comparisons, expect_plain, in_parentheses, keep, malformed};
 use crate::array::{ArrayValue, Dimension};
 use crate::cast::CastContext::Explicit;
 use crate::datum::Datum;
@@ -142,7 +142,7 @@ fn send(bytes: &[u8]) -> Vec<u8> {
 }
 
 fn of(datum: &Datum) -> Pairs {
-    pairs(plain(datum).bytes())
+    pairs(expect_plain(datum).bytes())
 }
 
 /// The keys of a value, each with its text.

@@ -9,7 +9,7 @@ pub(crate) use pattern::Pattern;
 
 use super::formula::Formula;
 use super::textual::{present, received, sent, stored_text, text_of, textual};
-use super::{PlainType, comparisons, plain};
+use super::{PlainType, comparisons, expect_plain};
 use crate::characters::to_lower;
 use crate::datum::Datum;
 use crate::error::{Result, SqlError};
@@ -123,7 +123,7 @@ fn read_formula(text: &str) -> Result<Vec<u8>> {
 
 /// The labels of an `ltree`.
 pub(crate) fn labels(path: &Datum) -> Vec<&str> {
-    meridian_budget::tick(plain(path).bytes().len());
+    meridian_budget::tick(expect_plain(path).bytes().len());
     text_of(path).split_terminator('.').collect()
 }
 
@@ -225,7 +225,7 @@ const ANCESTOR: ScalarFn = |_, a| {
     Ok(common.map_or(Datum::Null, |labels| path(&labels)))
 };
 
-const SEND: ScalarFn = |_, a| Ok(Datum::bytea(plain(&a[0]).send()));
+const SEND: ScalarFn = |_, a| Ok(Datum::bytea(expect_plain(&a[0]).send()));
 
 const fn def(name: &'static str, args: &'static [Ty], result: Ty, eval: ScalarFn) -> FunctionDef {
     crate::func::def(name, args, result, eval).of("ltree")

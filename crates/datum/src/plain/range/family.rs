@@ -13,7 +13,7 @@ use crate::datum::Datum;
 use crate::error::Result;
 use crate::func::{FunctionDef, ResolvedFunction, Ty, def};
 use crate::key::{is_key_type, key_is_exact};
-use crate::plain::{PlainType, plain};
+use crate::plain::{PlainType, expect_plain};
 use crate::types::{DataType, TypeCategory, TypeInfo, UserType};
 
 /// A user's range type and its multirange.
@@ -185,7 +185,7 @@ pub const RANGE_CONSTRUCTOR: &str = "range_constructor";
 
 static CONSTRUCTOR: FunctionDef = def(RANGE_CONSTRUCTOR, &[Ty::Any], Ty::Any, |_, a| {
     let (example, given) = a.split_last().expect("a constructor is told its type");
-    let ty = plain(example).0.of;
+    let ty = expect_plain(example).0.of;
     let family = ty.family.expect("built-in ranges have constructors of their own");
     if family.is_multirange(ty) {
         gathered(Element::Of(family), given)

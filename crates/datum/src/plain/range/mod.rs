@@ -11,7 +11,7 @@ mod text;
 
 use meridian_keys::{Direction, KeyBuilder, KeyReader, Nulls};
 
-use super::{Cast, PlainType, keep, plain, split_hidden};
+use super::{Cast, PlainType, expect_plain, keep, split_hidden};
 use crate::cast::CastContext::Explicit;
 use crate::datum::Datum;
 use crate::error::{Result, SqlError};
@@ -252,7 +252,7 @@ fn spans_of(element: Element, bytes: &[u8]) -> Spans {
 
 /// A value's parts.
 fn spans(datum: &Datum) -> (Element, Spans) {
-    let value = plain(datum);
+    let value = expect_plain(datum);
     let element = Element::of(value.0.of);
     (element, spans_of(element, value.bytes()))
 }

@@ -6,7 +6,7 @@ use crate::context::EvalContext;
 use crate::datum::Datum;
 use crate::error::{Result, SqlError};
 use crate::format::{parse_binary, parse_text, to_text, write_binary};
-use crate::plain::{malformed, plain};
+use crate::plain::{expect_plain, malformed};
 use crate::state::SqlState;
 
 /// The bits of the first byte of the binary form.
@@ -27,7 +27,7 @@ fn invalid(kind: &str, literal: &str, detail: &'static str) -> SqlError {
 
 /// The bytes of a datum that was just made.
 fn bytes(datum: &Datum) -> Vec<u8> {
-    plain(datum).bytes().to_vec()
+    expect_plain(datum).bytes().to_vec()
 }
 
 /// Reads a bound and leaves what is behind it; `None` where nothing is written.

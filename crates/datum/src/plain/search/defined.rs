@@ -12,7 +12,7 @@ use crate::context::{EvalContext, Input};
 use crate::datum::Datum;
 use crate::error::{Result, SqlError};
 use crate::func::{FunctionDef, def, unaccented};
-use crate::plain::{PlainType, plain};
+use crate::plain::{PlainType, expect_plain};
 use crate::state::SqlState;
 use crate::types::DataType;
 
@@ -119,7 +119,7 @@ impl Dictionary {
 
     /// The dictionary that a function was given.
     pub(crate) fn given(value: &Datum) -> Result<Dictionary> {
-        let oid = oid(plain(value).bytes());
+        let oid = oid(expect_plain(value).bytes());
         let own = || Some(steps_in(value, oid)?.next()?.dictionary);
         Dictionary::built_in(oid).or_else(own).ok_or_else(|| SearchKind::Dictionary.missing(oid))
     }
@@ -182,7 +182,7 @@ impl Step {
 
 /// The definition that a value carries for an object.
 fn steps_in(value: &Datum, object: u32) -> Option<impl Iterator<Item = Step>> {
-    let mut rest = &plain(value).bytes()[4..];
+    let mut rest = &expect_plain(value).bytes()[4..];
     loop {
         let (head, body) = rest.split_at_checked(8)?;
         let (steps, after) = body.split_at_checked(oid(&head[4..]) as usize * STEP_BYTES)?;
@@ -194,7 +194,7 @@ fn steps_in(value: &Datum, object: u32) -> Option<impl Iterator<Item = Step>> {
 }
 
 fn define(kind: SearchKind, a: &[Datum]) -> Datum {
-    let object = oid(plain(&a[0]).bytes());
+    let object = oid(expect_plain(&a[0]).bytes());
     steps_in(&a[1], object)
         .map_or_else(|| a[0].clone(), |steps| kind.value(object, &[(object, steps.collect())]))
 }
@@ -220,7 +220,7 @@ enum Mapping {
 
 /// The configuration that a function was given.
 pub(super) fn config(value: &Datum, edition: Edition) -> Result<Configuration> {
-    let oid = oid(plain(value).bytes());
+    let oid = oid(expect_plain(value).bytes());
     let own = || Some(Mapping::Defined(oid, steps_in(value, oid)?.collect()));
     let mapping = config_with_oid(oid).map(Mapping::BuiltIn).or_else(own);
     Ok(Configuration { mapping: mapping.ok_or_else(|| SearchKind::Configuration.missing(oid))?, edition })

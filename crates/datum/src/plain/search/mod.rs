@@ -11,7 +11,7 @@ pub(super) mod words;
 
 use meridian_text::{Config, Document, Edition, Error, ErrorKind, Item, Position, Query, Word};
 
-use super::{Cast, PlainType, comparisons, in_parentheses, keep, malformed, plain, split_hidden};
+use super::{Cast, PlainType, comparisons, expect_plain, in_parentheses, keep, malformed, split_hidden};
 use crate::cast::CastContext::{Assignment, Implicit};
 use crate::context::EvalContext;
 use crate::datum::Datum;
@@ -143,7 +143,7 @@ fn checked(ty: &'static PlainType, oid: &Datum) -> Result<Datum> {
 }
 
 fn number(name: &Datum) -> Datum {
-    Datum::Int(i64::from(oid(plain(name).bytes())))
+    Datum::Int(i64::from(oid(expect_plain(name).bytes())))
 }
 
 /// Numbers of the configurations and dictionaries that PostgreSQL numbers when a database is made.
@@ -250,12 +250,12 @@ fn query_bytes(query: &Query) -> Vec<u8> {
 
 /// The document that a value is.
 pub(crate) fn document(datum: &Datum) -> Document<'_> {
-    stored_document(plain(datum).bytes())
+    stored_document(expect_plain(datum).bytes())
 }
 
 /// The query that a value is.
 pub(crate) fn query(datum: &Datum) -> Query {
-    stored_query(plain(datum).bytes())
+    stored_query(expect_plain(datum).bytes())
 }
 
 fn document_value(document: &Document<'_>) -> Datum {

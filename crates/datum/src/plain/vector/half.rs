@@ -8,7 +8,7 @@ use crate::error::{Result, SqlError};
 use crate::func::Ty::{self, Bool, Bytea, Float4Array, Float8, Float8Array, Int4, Int4Array, NumericArray};
 use crate::func::{FunctionDef, ScalarFn};
 use crate::plain::signature::BITS;
-use crate::plain::{Cast, EQ, GE, GT, LE, LT, NE, PlainType, malformed, plain};
+use crate::plain::{Cast, EQ, GE, GT, LE, LT, NE, PlainType, expect_plain, malformed};
 use crate::types::TypeInfo;
 
 const NAME: &str = "halfvec";
@@ -103,12 +103,12 @@ fn send(bytes: &[u8]) -> Vec<u8> {
 }
 
 fn of(half: &Datum) -> impl ExactSizeIterator<Item = f32> + '_ {
-    singles(plain(half).bytes())
+    singles(expect_plain(half).bytes())
 }
 
 /// The `halfvec` of a `vector`.
 pub(crate) fn narrowed(vector: &Datum) -> Result<Datum> {
-    value(numbers(plain(vector).bytes()))
+    value(numbers(expect_plain(vector).bytes()))
 }
 
 /// Calls a function of two vectors of one size.

@@ -15,7 +15,7 @@ use crate::error::{Result, SqlError};
 use crate::format::write_f32;
 use crate::func::Ty::{self, Bool, Bytea, Float4Array, Float8, Float8Array, Int4, Int4Array, NumericArray};
 use crate::func::{FunctionDef, ScalarFn};
-use crate::plain::{Cast, EQ, GE, GT, LE, LT, NE, PlainType, malformed, plain};
+use crate::plain::{Cast, EQ, GE, GT, LE, LT, NE, PlainType, expect_plain, malformed};
 use crate::state::SqlState;
 use crate::types::TypeInfo;
 
@@ -197,7 +197,7 @@ fn receive(bytes: &[u8]) -> Result<Sparse> {
 }
 
 fn of(value: &Datum) -> Sparse {
-    Sparse::of(plain(value).bytes())
+    Sparse::of(expect_plain(value).bytes())
 }
 
 fn of_dense(value: &Datum) -> Result<Datum> {

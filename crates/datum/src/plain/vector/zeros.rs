@@ -10,7 +10,7 @@ use super::{V, own};
 use crate::datum::Datum;
 use crate::func::Ty::{Bool, Int4};
 use crate::func::{FunctionDef, def};
-use crate::plain::plain;
+use crate::plain::expect_plain;
 
 /// The bytes of numbers that take `width` bytes each, with 0 in the place of -0.
 pub(in crate::plain) fn unsigned(bytes: &[u8], width: usize) -> Cow<'_, [u8]> {
@@ -26,7 +26,7 @@ pub(in crate::plain) fn unsigned(bytes: &[u8], width: usize) -> Cow<'_, [u8]> {
 }
 
 fn signed_order(a: &[Datum]) -> Ordering {
-    plain(&a[0]).bytes().cmp(plain(&a[1]).bytes())
+    expect_plain(&a[0]).bytes().cmp(expect_plain(&a[1]).bytes())
 }
 
 macro_rules! earlier {

@@ -125,7 +125,7 @@ impl<'a> Run<'a> {
     pub(super) async fn filter(self, input: Grouped, condition: Option<&Expr>) -> Result<Grouped> {
         let rows = match condition {
             None => return Ok(input),
-            Some(e) if is_correlated(e) => self.column(&input, e).await?.true_rows(),
+            Some(e) if is_correlated(e) => self.column(&input, e).await?.expect_true_rows(),
             Some(_) => passing(self.ctx, condition, &input.rows).await?,
         };
         Ok(input.gather(&rows))
