@@ -54,11 +54,10 @@ impl Binder<'_> {
     }
 
     /// `true` if an operand may be a key of grouping sets. It is NULL in other sets than its columns are, so it must not
-    /// be merged with its connective. Stored SQL may rely on that merging to match a key.
+    /// be merged with its connective.
     fn keeps_operands(&self, cx: &Cx<'_, '_>) -> bool {
         self.keeps_calls
             && (cx.aggregates.is_some() || cx.clause == Clause::GroupBy)
-            && self.resolver.stored.is_none()
             && self.ctx.snapshot.has(Gate::Sql6)
     }
 }

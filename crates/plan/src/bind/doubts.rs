@@ -205,7 +205,7 @@ impl Survey<'_> {
             let mut binder = Binder::new(ctx, "");
             let bound = binder
                 .defining()
-                .within(sql, |b, query| b.with_findings(|b| b.query(query, &Scope::default())));
+                .load_query(sql, |b, query| b.with_findings(|b| b.query(query, &Scope::default())));
             Ok(Reading::of_text([*bound?.1]))
         });
     }

@@ -69,7 +69,7 @@ impl Binder<'_> {
         let snapshot = self.ctx.snapshot;
         let lowest = self.written_through().0.last().and_then(|through| snapshot.object(through.view));
         let Some(Object::View(view)) = lowest else { return Ok(!self.is_only(position_of(name))) };
-        self.within(&view.query, |b, query| {
+        self.load_query(&view.query, |b, query| {
             let from = query.body.as_select().and_then(|select| select.from.first());
             let Some(ast::TableFactor::Table { name, .. }) = from.map(|item| &item.relation) else {
                 return Ok(true);

@@ -1,20 +1,30 @@
-//! The one way to bind the stored text of a default, a check, an index expression or a trigger's condition, and the
-//! search path of all stored text.
+//! Loads stored SQL. No other module parses a stored expression or query in order to bind it.
 //!
-//! Such a text names users' functions, operators and types by marks, so a bare name in it means a built-in one,
-//! whatever the search path is. Earlier releases have left some of users' names bare. A text that cannot be bound
-//! without them is bound again among the objects of its owner and of superusers, and only then by the search path.
+//! Stored SQL names users' functions, operators and types by marks, so a bare name in it means a built-in one, whatever
+//! the search path is. A descriptor holds it in one of two forms:
+//!
+//! - The [`Sql`] of a view, a policy or a publication lists what its marks refer to, and is bound without a search path.
+//! - A default, a check, an index expression or a trigger's condition is a plain text. Earlier releases have left some
+//!   of users' names bare there. A text that cannot be bound without them is bound again among the objects of its owner
+//!   and of superusers, and only then by the search path.
 
 use std::borrow::Cow;
 use std::sync::Arc;
 
-use meridian_catalog::{Authority, Head, ObjectId, RoutineDesc, SchemaId, TableId};
-use meridian_datum::{DataType, EvalContext, Formats, Result, lookup_function};
+use meridian_catalog::{Authority, Head, ObjectId, RoutineDesc, SchemaId, Sql, TableId};
+use meridian_datum::{DataType, EvalContext, Formats, Result, SqlError, lookup_function};
 use sqlparser::ast;
 
 use super::{Binder, Resolver};
-use crate::parse::parse_definition;
+use crate::PlanContext;
+use crate::parse::{ParsedStatement, parse_definition, parse_stored, too_complex};
 use crate::planner::DEEP_STACK;
+
+/// Views within views. Each takes as much stack as a subquery, and more.
+const DEPTH_MAX: usize = 200;
+
+/// What has to be left of the stack for views within others: less than a deep statement begins with.
+const DEEP_STACK_MIN: usize = 32 << 20;
 
 /// The functions and operators of users that a bare name or a symbol may mean.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -25,6 +35,17 @@ pub(super) enum UserNames {
     Hidden,
     /// See [`Resolver::at_home`].
     AtHome,
+}
+
+/// How expressions are matched with the keys of grouping sets.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum SetKeys {
+    /// As they are written.
+    Written,
+    /// The same, and that has failed.
+    Missed,
+    /// After inlining and merging. Earlier releases have stored queries that are valid only so.
+    Simplified,
 }
 
 /// The users' objects that were passed over while a text was bound.
@@ -85,6 +106,69 @@ impl Binder<'_> {
         bind: impl FnMut(&mut Self, &ast::Expr) -> Result<T>,
     ) -> Result<T> {
         load(self, |binder| &mut binder.resolver, (text, home), bind)
+    }
+
+    /// Binds a stored query, or parts of it, as parts of this statement. `bind` may run twice.
+    pub(super) fn load_query<T>(
+        &mut self,
+        sql: &Sql,
+        bind: impl FnMut(&mut Binder<'_>, &ast::Query) -> Result<T>,
+    ) -> Result<T> {
+        self.load_sql(sql, Sql::for_parser, bind)
+    }
+
+    /// The same for a condition.
+    pub(super) fn load_condition<T>(
+        &mut self,
+        sql: &Sql,
+        mut bind: impl FnMut(&mut Binder<'_>, &ast::Expr) -> Result<T>,
+    ) -> Result<T> {
+        let text = |sql: &Sql| format!("SELECT {}", sql.for_parser());
+        self.load_sql(sql, text, |b, query| match &*query.body {
+            ast::SetExpr::Select(select) => match select.projection.as_slice() {
+                [ast::SelectItem::UnnamedExpr(e)] => bind(b, e),
+                _ => Err(SqlError::internal("a stored expression is one")),
+            },
+            _ => Err(SqlError::internal("a stored expression is one")),
+        })
+    }
+
+    fn load_sql<T>(
+        &mut self,
+        sql: &Sql,
+        text: impl FnOnce(&Sql) -> String,
+        mut bind: impl FnMut(&mut Binder<'_>, &ast::Query) -> Result<T>,
+    ) -> Result<T> {
+        let parse = || parse_stored(&text(sql)).map(Arc::new);
+        let parsed: Arc<ParsedStatement> = sql.memo.get_or_make(parse)?;
+        let is_deep = parsed.is_deep || self.nesting.view_depth() > 1;
+        let has_room = || stacker::remaining_stack().is_some_and(|left| left >= DEEP_STACK_MIN);
+        if self.nesting.view_depth() > DEPTH_MAX || is_deep && !has_room() {
+            // The planner tries once more on a larger stack.
+            return Err(too_complex());
+        }
+        let query = parsed.query().ok_or_else(|| SqlError::internal("a stored query is a query"))?;
+        let ctx = PlanContext { search_path: &[], unquoted_body: None, param_types: &[], ..self.ctx.clone() };
+        let mut set_keys = SetKeys::Written;
+        loop {
+            let mut inner = Binder::new(&ctx, &parsed.source);
+            inner.resolver.stored = Some(sql.refs.as_slice().into());
+            inner.clauses = &parsed.clauses;
+            inner.names_xmin = super::update_mark::names_xmin(&parsed);
+            inner.only_defines = self.only_defines;
+            inner.set_keys = set_keys;
+            inner.draft = std::mem::take(&mut self.draft);
+            inner.nesting = self.nesting.for_stored_sql();
+            inner.acting_as.clone_from(&self.acting_as);
+            inner.invoker.clone_from(&self.invoker);
+            let bound = bind(&mut inner, query);
+            self.draft = inner.draft;
+            if bound.is_ok() || inner.set_keys != SetKeys::Missed {
+                self.effects.absorb(inner.effects);
+                return bound;
+            }
+            set_keys = SetKeys::Simplified;
+        }
     }
 
     /// Runs `bind` while bare names and symbols mean only built-in functions and operators.

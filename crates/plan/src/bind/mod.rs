@@ -202,6 +202,7 @@ pub(crate) struct Binder<'a> {
     /// No function is inlined, so that the bound expression shows which ones it calls. Over grouping sets, the operands
     /// of AND, OR and NOT stay whole too.
     keeps_calls: bool,
+    set_keys: load::SetKeys,
     /// Records what each syntax node resolves to. Set only for SQL that will be printed and stored.
     findings: Option<Box<Findings>>,
     /// The query is stored and not run, so it may name unpopulated materialized views, and need indexes and triggers
@@ -247,6 +248,7 @@ impl<'a> Binder<'a> {
             invoker: None,
             col_refs: Vec::new(),
             keeps_calls: false,
+            set_keys: load::SetKeys::Written,
             findings: None,
             only_defines: false,
             partitioned: Vec::new(),

@@ -35,7 +35,7 @@ impl Binder<'_> {
     pub(super) fn kept_findings(&mut self, sql: &Sql, table: &TableRef) -> Result<Box<Findings>> {
         let cols = self.draft.new_cols(table.columns.len());
         let scope = self.kept_scope(sql, table, &cols);
-        let bound = self.defining().within_expression(sql, |b, e| {
+        let bound = self.defining().load_condition(sql, |b, e| {
             b.with_findings(|b| {
                 let bound = b.expr(e, &mut Cx::new(&scope, Clause::Policy))?;
                 b.note_tree(&bound, &|col| cols.iter().position(|own| *own == col));
@@ -49,7 +49,7 @@ impl Binder<'_> {
     pub(super) fn kept_condition(&mut self, sql: &Sql, table: &TableRef, cols: &[ColId]) -> Result<Expr> {
         let scope = self.kept_scope(sql, table, cols);
         let condition =
-            self.within_expression(sql, |b, e| b.condition(e, &mut Cx::new(&scope, Clause::Policy)))?;
+            self.load_condition(sql, |b, e| b.condition(e, &mut Cx::new(&scope, Clause::Policy)))?;
         let virtual_columns = super::virtual_column::VirtualColumns::of(self.ctx.snapshot, table)?;
         Ok(virtual_columns.in_rows(&[cols]).expanded(condition))
     }

@@ -16,6 +16,7 @@ use super::column_name::column_name;
 use super::expr::{Clause, Cx, position, strip_nested};
 use super::from::{FromItem, conjuncts};
 use super::group::Grouping;
+use super::load::SetKeys;
 use super::order::{direction, ordinal};
 use super::query::{Consumer, OutCol, has_distinct};
 use super::scope::{Scope, find_table, missing_table};
@@ -153,7 +154,8 @@ impl Binder<'_> {
         let mut parts = Parts { keeps_untyped, has_sets, ..Parts::default() };
         // An inlined call could equal a key of grouping sets that it is not. WHERE is not matched with keys.
         let keeps_calls = self.keeps_calls;
-        self.keeps_calls |= has_sets;
+        let keeps_keys = has_sets && self.set_keys != SetKeys::Simplified;
+        self.keeps_calls |= keeps_keys;
         let mut items = self.select_list(&s.projection, targets, &scope, &mut parts)?;
         self.keeps_calls = keeps_calls;
         let outer_ranges = self.draft.ranged_ctids.len();
@@ -163,7 +165,7 @@ impl Binder<'_> {
             rel = rel.filter(conjuncts(condition));
         }
         let ranged = self.draft.ranged_ctids.split_off(outer_ranges);
-        self.keeps_calls |= has_sets;
+        self.keeps_calls |= keeps_keys;
         let having = match &s.having {
             Some(h) => {
                 let mut cx = Cx::new(&scope, Clause::Having);
@@ -192,7 +194,12 @@ impl Binder<'_> {
         if grouped {
             let has_sets = sets.is_some();
             let g = Grouping { keys, sets, own, since };
-            rel = self.aggregate_rel(rel, g, having, &mut items, &mut sort, &mut distinct_on, &mut parts)?;
+            let groups =
+                self.aggregate_rel(rel, g, having, &mut items, &mut sort, &mut distinct_on, &mut parts);
+            if keeps_keys && groups.is_err() {
+                self.set_keys = SetKeys::Missed;
+            }
+            rel = groups?;
             // A literal that is a key is NULL in some sets, so a set operation must not read it anew.
             for item in items.iter_mut().filter(|item| has_sets && item.named.expr.as_column().is_some()) {
                 item.untyped = item.untyped.take().filter(|(value, _)| value.as_const().is_none());

@@ -14,17 +14,9 @@ use sqlparser::ast;
 use super::from::{FromItem, named};
 use super::scope::{FromScope, Scope, ScopeColumn, ScopeTable};
 use super::{At, Binder, BoundQuery};
-use crate::PlanContext;
 use crate::expr::Expr;
 use crate::logical::Rel;
-use crate::parse::{ParsedStatement, parse_stored, too_complex};
 use crate::physical::Plan;
-
-/// Views within views. Each takes as much stack as a subquery, and more.
-const DEPTH_MAX: usize = 200;
-
-/// What has to be left of the stack for views within others: less than a deep statement begins with.
-const DEEP_STACK_MIN: usize = 32 << 20;
 
 /// Whether a view has an option that is on or off.
 pub(super) fn is_set(view: &ViewDesc, option: &str) -> bool {
@@ -86,7 +78,7 @@ impl Binder<'_> {
 
     /// Binds the query of a stored text.
     pub(super) fn stored_query(&mut self, sql: &Sql) -> Result<BoundQuery> {
-        let bound = self.within(sql, |b, query| b.query(query, &Scope::default()))?;
+        let bound = self.load_query(sql, |b, query| b.query(query, &Scope::default()))?;
         self.draft.size.view(&bound.rel)?;
         Ok(bound)
     }
@@ -136,62 +128,6 @@ impl Binder<'_> {
         // Every type casts to and from text.
         let text = self.built_in_cast(value, &DataType::Text, CastContext::Explicit, 0)?;
         self.built_in_cast(text, ty, CastContext::Explicit, 0)
-    }
-
-    /// Binds parts of a stored text, as parts of this statement.
-    pub(super) fn within<T>(
-        &mut self,
-        sql: &Sql,
-        bind: impl FnOnce(&mut Binder<'_>, &ast::Query) -> Result<T>,
-    ) -> Result<T> {
-        self.within_text(sql, Sql::for_parser, bind)
-    }
-
-    /// The same for the text of an expression.
-    pub(super) fn within_expression<T>(
-        &mut self,
-        sql: &Sql,
-        bind: impl FnOnce(&mut Binder<'_>, &ast::Expr) -> Result<T>,
-    ) -> Result<T> {
-        let text = |sql: &Sql| format!("SELECT {}", sql.for_parser());
-        self.within_text(sql, text, |b, query| match &*query.body {
-            ast::SetExpr::Select(select) => match select.projection.as_slice() {
-                [ast::SelectItem::UnnamedExpr(e)] => bind(b, e),
-                _ => Err(SqlError::internal("a stored expression is one")),
-            },
-            _ => Err(SqlError::internal("a stored expression is one")),
-        })
-    }
-
-    fn within_text<T>(
-        &mut self,
-        sql: &Sql,
-        text: impl FnOnce(&Sql) -> String,
-        bind: impl FnOnce(&mut Binder<'_>, &ast::Query) -> Result<T>,
-    ) -> Result<T> {
-        let parse = || parse_stored(&text(sql)).map(Arc::new);
-        let parsed: Arc<ParsedStatement> = sql.memo.get_or_make(parse)?;
-        let is_deep = parsed.is_deep || self.nesting.view_depth() > 1;
-        let has_room = || stacker::remaining_stack().is_some_and(|left| left >= DEEP_STACK_MIN);
-        if self.nesting.view_depth() > DEPTH_MAX || is_deep && !has_room() {
-            // The planner tries once more on a larger stack.
-            return Err(too_complex());
-        }
-        let query = parsed.query().ok_or_else(|| SqlError::internal("a stored query is a query"))?;
-        let ctx = PlanContext { search_path: &[], unquoted_body: None, param_types: &[], ..self.ctx.clone() };
-        let mut inner = Binder::new(&ctx, &parsed.source);
-        inner.resolver.stored = Some(sql.refs.as_slice().into());
-        inner.clauses = &parsed.clauses;
-        inner.names_xmin = super::update_mark::names_xmin(&parsed);
-        inner.only_defines = self.only_defines;
-        inner.draft = std::mem::take(&mut self.draft);
-        inner.nesting = self.nesting.for_stored_sql();
-        inner.acting_as.clone_from(&self.acting_as);
-        inner.invoker.clone_from(&self.invoker);
-        let bound = bind(&mut inner, query);
-        self.draft = inner.draft;
-        self.effects.absorb(inner.effects);
-        bound
     }
 
     /// The plan of a stored query, whose rows go into columns of these types.

@@ -175,7 +175,7 @@ impl Binder<'_> {
         }
         layers.reverse();
         for layer in &layers {
-            self.draft.marks.are_in_view |= self.within(&layer.view.query, |b, _| Ok(b.names_xmin))?;
+            self.draft.marks.are_in_view |= self.load_query(&layer.view.query, |b, _| Ok(b.names_xmin))?;
         }
         if !layers.is_empty() {
             self.written = Some(Arc::new(WrittenView { layers, table: table.clone(), write }));
@@ -188,7 +188,7 @@ impl Binder<'_> {
         if view.base.is_some() {
             return Ok(view);
         }
-        let Some(base) = self.within(&view.query, |b, query| Ok(b.resolver.base_of(query)))? else {
+        let Some(base) = self.load_query(&view.query, |b, query| Ok(b.resolver.base_of(query)))? else {
             return Ok(view);
         };
         // This binder's privileges and column ids do not count for the statement.
@@ -200,7 +200,7 @@ impl Binder<'_> {
 
     fn refused(&mut self, view: &ViewDesc, write: Write) -> SqlError {
         let (verb, doing, event) = write.words();
-        let why = self.within(&view.query, |b, query| Ok(why_not_written(&b.resolver, query)));
+        let why = self.load_query(&view.query, |b, query| Ok(why_not_written(&b.resolver, query)));
         let error = SqlError::new(
             SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE,
             format!("cannot {verb} view \"{}\"", view.head.name),
@@ -296,7 +296,7 @@ impl Binder<'_> {
             let positional = alias.as_ref().and_then(|alias| b.resolver.positional(alias));
             let item = named(
                 Rel::single_row(),
-                columns,
+                columns.clone(),
                 None,
                 positional.as_ref().or(alias.as_ref()).unwrap_or(&own),
             )?;
@@ -314,7 +314,7 @@ impl Binder<'_> {
                 condition.map(|e| b.condition(e, &mut Cx::new(&scope, Clause::Where))).transpose()?;
             Ok((exprs, condition, b.effects.accesses.named_columns(view.base.ok_or_else(unwritable)?)))
         };
-        let (exprs, condition, read) = self.as_view(view, |b| b.within(&view.query, bind))?;
+        let (exprs, condition, read) = self.as_view(view, |b| b.load_query(&view.query, bind))?;
         self.effects.accesses.read_by_views.insert(view.head.id, read);
         let always = Expr::Const(meridian_datum::Datum::Bool(true), DataType::Bool);
         conditions.push((view.clone(), condition.unwrap_or(always)));

@@ -110,7 +110,8 @@ impl DdlBinder<'_> {
             sql.origins = bound.columns.iter().map(origin).collect();
         }
         // The text has to read back as the same query before anything depends on it.
-        let again = self.with_binder(|b| b.defining().within(&sql, |b, query| b.query_with_findings(query)));
+        let again =
+            self.with_binder(|b| b.defining().load_query(&sql, |b, query| b.query_with_findings(query)));
         let (again, its_findings) = again.map_err(SqlError::without_position)?;
         self.draft.size.view(&again.rel)?;
         findings.check_read_back(&its_findings)?;
