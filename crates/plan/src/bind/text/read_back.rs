@@ -10,6 +10,7 @@ use meridian_datum::{DataType, Datum, EvalContext, Result, SqlError, to_text};
 
 use super::Findings;
 use super::choices::{Choice, Signature};
+use super::tree::Casts;
 
 /// A choice in a form that no spelling changes.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -29,6 +30,7 @@ pub(super) struct Decisions {
     made: BTreeSet<Decision>,
     /// The digest of the bound tree. The expressions of extended statistics have none.
     pub(super) tree: Option<u64>,
+    pub(super) casts: Casts,
 }
 
 impl Decisions {
@@ -80,7 +82,10 @@ impl Findings {
     /// Fails with 0A000 unless the findings of the loaded text, `again`, have all decisions of these, and their tree.
     pub(in crate::bind) fn check_read_back(&self, again: &Findings) -> Result<()> {
         let lost = match self.decisions.made.difference(&again.decisions.made).next() {
-            None if self.decisions.tree.is_none_or(|own| again.decisions.tree == Some(own)) => return Ok(()),
+            None if self.decisions.tree.is_none_or(|own| again.decisions.tree == Some(own)) => {
+                let Some(ty) = self.decisions.casts.lost_in(&again.decisions.casts) else { return Ok(()) };
+                format!("cast a value to {ty}")
+            }
             None => "combine its parts in the same way".to_owned(),
             Some(Decision::Column(..)) => "read one of its columns".to_owned(),
             Some(Decision::BuiltIn(name, types)) => format!("call {name}({})", types.join(", ")),

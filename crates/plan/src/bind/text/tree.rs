@@ -5,7 +5,7 @@
 //!
 //! - `IN`, `= ANY (ARRAY[...])` and a chain of ORs are one set of comparisons. Negations are moved inwards.
 //! - A cast of a constant is its result, and a cast of `ARRAY[...]` is one of each element. Of other casts, only those
-//!   between kinds of numbers remain. The types that matter show in the overloads, which are compared apart.
+//!   between kinds of numbers remain, because the text spells out some implied ones. All are listed in [`Casts`].
 //! - A column is its table's place in the query, or else the expression that computes it. So projections vanish.
 
 use std::collections::{BTreeSet, HashMap};
@@ -24,6 +24,30 @@ use crate::physical::{Aggregation, FrameBound, SetFunction, WindowCall};
 /// The stack that one level of a tree may use, and the size of a further segment.
 const STACK: (usize, usize) = (128 << 10, 2 << 20);
 
+/// The casts and the checks of domains in a tree, each as the digest of its value and the name of its type.
+#[derive(Debug, Default)]
+pub(super) struct Casts {
+    all: BTreeSet<(u64, String)>,
+    /// Those that can change or refuse a value, and that no overload implies.
+    needed: BTreeSet<(u64, String)>,
+}
+
+impl Casts {
+    /// Constants and `ARRAY[...]` are left out: [`Form::converted`] applies their casts.
+    fn note(&mut self, value: &Form, to: &DataType, is_needed: bool) {
+        if !matches!(value, Form::Constant(..) | Form::Array(_)) {
+            let cast = (value.digest(), to.to_string());
+            self.needed.extend(is_needed.then(|| cast.clone()));
+            self.all.insert(cast);
+        }
+    }
+
+    /// The type of a needed cast that the other tree does not apply to the same value.
+    pub(super) fn lost_in(&self, other: &Casts) -> Option<&str> {
+        self.needed.iter().find(|cast| !other.all.contains(*cast)).map(|(_, ty)| ty.as_str())
+    }
+}
+
 impl Binder<'_> {
     /// Notes the tree of the query or the write that is being defined.
     pub(in crate::bind) fn note_query_tree(&mut self, query: &BoundQuery) {
@@ -35,15 +59,18 @@ impl Binder<'_> {
         let writes: Vec<u64> = writing.map(|at| tree.cte(at)).collect();
         if let Some(findings) = &mut self.findings {
             findings.decisions.tree = Some(digest((rows, writes)));
+            findings.decisions.casts = tree.casts;
         }
     }
 
     /// Notes the tree of the expression that is being defined. `place` gives the place of a column in its row.
     pub(in crate::bind) fn note_tree(&mut self, e: &Expr, place: &dyn Fn(ColId) -> Option<usize>) {
         let columns = e.cols().iter().map(|col| (col, Form::Other(digest(place(col))))).collect();
-        let own = Tree { ctes: &self.draft.ctes, columns, ..Tree::default() }.form(e).digest();
+        let mut tree = Tree { ctes: &self.draft.ctes, columns, ..Tree::default() };
+        let own = tree.form(e).digest();
         if let Some(findings) = &mut self.findings {
             findings.decisions.tree = Some(own);
+            findings.decisions.casts = tree.casts;
         }
     }
 }
@@ -209,6 +236,7 @@ struct Tree<'t> {
     ctes: &'t [Rel],
     cte_digests: HashMap<usize, u64>,
     columns: HashMap<ColId, Form>,
+    casts: Casts,
     /// The number of sources of rows so far, in this query and around it. It tells the sides of a self-join apart.
     sources: usize,
 }
@@ -235,8 +263,20 @@ impl Tree<'_> {
             },
             Expr::Session { function, args } => Form::of((discriminant(function), self.digests(args))),
             Expr::Routine { routine, args } => Form::of((routine.desc.head.id.0, self.digests(args))),
-            Expr::Cast { input, from, to, context } => self.form(input).converted(from, to, *context),
-            Expr::Domain { input, .. } | Expr::Shared { input, .. } => self.form(input),
+            Expr::Cast { input, from, to, context } => {
+                let value = self.form(input).converted(from, to, *context);
+                // The fields of a row have casts of their own.
+                let is_implied =
+                    to.is_composite() || to.type_modifier() < 0 && can_cast(from, to, CastContext::Implicit);
+                self.casts.note(&value, to, *context == CastContext::Explicit && !is_implied);
+                value
+            }
+            Expr::Domain { input, rules } => {
+                let value = self.form(input);
+                self.casts.note(&value, &rules.ty, rules.ty.is_domain());
+                value
+            }
+            Expr::Shared { input, .. } => self.form(input),
             Expr::And(parts) => Form::junction(self.forms(parts), true),
             Expr::Or(parts) => Form::junction(self.forms(parts), false),
             Expr::Not(input) => self.form(input).negated_if(true),
@@ -548,6 +588,9 @@ mod tests {
     fn the_same_choices_in_another_arrangement_are_refused() {
         for (written, stored) in [
             ("SELECT a - b FROM t", "SELECT b - a FROM t"),
+            ("SELECT a::smallint FROM t", "SELECT a FROM t"),
+            ("SELECT a::numeric(3, 1) FROM t", "SELECT a::numeric FROM t"),
+            ("SELECT a::varchar(2), b::text FROM t", "SELECT a::text, b::varchar(2) FROM t"),
             ("SELECT a = 1 AND (b = 1 OR b = 2) FROM t", "SELECT a = 1 AND b = 1 OR b = 2 FROM t"),
             ("SELECT (items[2:])[:2] FROM t", "SELECT items[2:][:2] FROM t"),
             ("SELECT s FROM t, make_interval(days => a) s", "SELECT s FROM t, make_interval(a) s"),
