@@ -22,6 +22,8 @@ pub(super) struct Body {
     pub(super) names_region: bool,
     /// It may name a system column of NEW or OLD.
     pub(super) names_system_column: bool,
+    /// See [`shows_row_type`].
+    pub(super) shows_row_type: bool,
     /// Its meaning may depend on `standard_conforming_strings`.
     has_backslash: bool,
     /// The catalog of the first plans. These are never evicted, so the body is replaced when the catalog is gone.
@@ -85,8 +87,26 @@ impl Body {
             names_trigger,
             names_region,
             names_system_column: names_field("ctid") || names_field("tableoid"),
+            shows_row_type: shows_row_type(&text),
             has_backslash: text.contains('\\'),
             catalog: Arc::downgrade(catalog),
         }))
     }
+}
+
+/// `true` if a body in lower case may depend on the type of NEW or OLD, and not only on their fields.
+fn shows_row_type(text: &str) -> bool {
+    let is_word = |c: char| c.is_alphanumeric() || c == '_';
+    text.match_indices("new").chain(text.match_indices("old")).any(|(at, name)| {
+        let (before, after) = (&text[..at], &text[at + name.len()..]);
+        if before.ends_with(is_word) || after.starts_with(is_word) {
+            return false;
+        }
+        let (before, after) = (before.trim_end().trim_end_matches('('), after.trim_start());
+        let is_field = after.strip_prefix('.').is_some_and(|rest| !rest.trim_start().starts_with('*'));
+        let taker = before.rsplit(|c: char| !is_word(c)).next();
+        let takes_any_row = after.starts_with([';', ')'])
+            && matches!(taker, Some("return" | "to_json" | "to_jsonb" | "row_to_json" | "hstore"));
+        !is_field && !takes_any_row
+    })
 }

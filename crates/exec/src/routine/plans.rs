@@ -330,6 +330,12 @@ impl<'b> Run<'_, 'b> {
         self.refresh();
         let plan = |ctx: &PlanContext<'_>| (crate::plan_statement(ctx, &statement), ctx.eval.has_told_time());
         let ((planned, has_read_clock), read) = self.with_context(variables, types, &[], plan);
+        if planned.is_err()
+            && let Some((variables, types)) = self.with_anonymous_rows(variables, types)
+            && let Ok(query) = self.plan_query(text, statement.clone(), &variables, &types)
+        {
+            return Ok(query);
+        }
         let planned = planned.map_err(|e| in_statement(e, text))?;
         // The binder infers the types of further parameters, as for a client, but nothing would give them values.
         if planned.param_types.len() > types.len() {

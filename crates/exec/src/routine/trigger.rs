@@ -2,11 +2,12 @@
 
 use std::sync::{Arc, OnceLock};
 
-use meridian_catalog::{ColumnDesc, TableRef, TriggerEvent, TriggerTime};
+use meridian_catalog::{ColumnDesc, Returns, TableId, TableRef, TriggerEvent, TriggerTime};
 use meridian_datum::{ArrayValue, DataType, Datum, Result, SqlError, SqlState, lookup_function};
 use meridian_plan::routine::syntax::{Block, Sql};
 use meridian_plan::routine::{Variables, given_table, system_row};
 use meridian_plan::{PlanContext, VariableType, ctid_function};
+use meridian_types::Gate;
 
 use super::assign::Assigned;
 use super::steps::{Flow, Run};
@@ -81,17 +82,22 @@ fn declared_type(column: &ColumnDesc) -> DataType {
     }
 }
 
-fn row_type(stmt: &Statement, table: &TableRef, region: Option<usize>) -> Fields {
+fn row_fields(stmt: &Statement, table: &TableRef, region: Option<usize>) -> Fields {
     let columns = || places(table, region).map(|at| &table.columns[at]);
     let fields: Fields = columns().map(|c| (Arc::from(c.name.as_str()), declared_type(c))).collect();
     let collations: Vec<u32> =
         columns().map(|c| stmt.catalog.column_collation(&table.notes, c.id, &c.ty)).collect();
-    let fields = fields.with_collations(
+    fields.with_collations(
         collations.iter().map(|oid| (*oid > meridian_catalog::collation::DEFAULT).then_some(*oid)),
-    );
-    // Programs of earlier releases run under 15, and may pass NEW as a row of any type with such fields.
-    // The partitions of a table share the plans of their trigger, which a type for each would multiply.
-    let is_named = table.partition.is_none() && stmt.session.profile().postgres_version.is_18();
+    )
+}
+
+/// The fields of NEW and OLD, with the row type of their table.
+fn row_type(stmt: &Statement, table: &TableRef, region: Option<usize>, body: &Body) -> Fields {
+    let fields = row_fields(stmt, table, region);
+    // Partitions share the plans of a body that cannot tell their types apart. Until version 6, a partition's row is
+    // cast to its parent's by position.
+    let is_named = table.partition.is_none() || body.shows_row_type && stmt.catalog.has(Gate::Sql6);
     match is_named.then(|| stmt.catalog.user_type(table.id.0)).flatten() {
         Some(ty) => fields.within_type(ty),
         None => fields,
@@ -145,7 +151,7 @@ impl<'b> Run<'_, 'b> {
     ) -> Result<Option<Vec<Datum>>> {
         let (table, shared) = (call.table, &call.trigger.variables);
         let region = if body.names_region { table.hidden_region() } else { None };
-        let fields = shared.row.get_or_init(|| row_type(self.host.statement(), table, region));
+        let fields = shared.row.get_or_init(|| row_type(self.host.statement(), table, region, body));
         self.heed_conflicts(block);
         for (name, row) in [("new", call.new), ("old", call.old)] {
             // Columns of a row that there is none of are NULL.
@@ -173,7 +179,7 @@ impl<'b> Run<'_, 'b> {
             TriggerEvent::Truncate => "TRUNCATE",
         };
         if let Some(written) = call.written {
-            let without_region = region.map(|_| row_type(self.host.statement(), table, None));
+            let without_region = region.map(|_| row_fields(self.host.statement(), table, None));
             self.declare_tables(call, written, without_region.as_ref().unwrap_or(fields));
         }
         if body.names_trigger {
@@ -233,6 +239,32 @@ impl<'b> Run<'_, 'b> {
             row[at] = value;
         }
         Ok(Some(row))
+    }
+
+    /// The variables and parameters of a statement, with anonymous rows for those of the trigger's table. `None` unless
+    /// there is one, and the statement deserves a second try: programs of earlier releases run under 15 and may pass NEW
+    /// as a row of any type with such fields, and some operators take a partition's row as its parent's only so.
+    pub(super) fn with_anonymous_rows(
+        &self,
+        variables: &Variables,
+        types: &[DataType],
+    ) -> Option<(Variables, Vec<DataType>)> {
+        self.routine.filter(|routine| routine.desc.returns == Returns::Trigger)?;
+        let own = self.frame.row_at(self.frame.find("new")?)?.fields.row_type()?;
+        let table = self.host.statement().catalog.table(TableId(own.oid()));
+        if self.profile.postgres_version.is_18() && table.is_none_or(|table| table.partition.is_none()) {
+            return None;
+        }
+        let mut rows = variables.clone();
+        for record in rows.0.iter_mut().filter_map(|row| row.record.as_mut()) {
+            record.ty.take_if(|ty| ty.oid() == own.oid());
+        }
+        let anonymous = |ty: &DataType| match ty.oid() == own.oid() {
+            true => DataType::record_of(ty.fields().to_vec()),
+            false => ty.clone(),
+        };
+        let has_changed = rows != *variables || types.iter().any(|ty| ty.oid() == own.oid());
+        has_changed.then(|| (rows, types.iter().map(anonymous).collect()))
     }
 
     /// The tables that the trigger gives names to are rows of variables: the first is all of the table's rows, the others say

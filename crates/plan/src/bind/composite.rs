@@ -69,7 +69,7 @@ impl Binder<'_> {
     }
 
     /// `true` for a routine's record that has all columns of the parent table `to`, but in other places. NEW and OLD
-    /// are anonymous rows, so only the names tell that they belong to a partition or an inheriting table.
+    /// may be anonymous rows, and then only the names tell that they belong to a partition or an inheriting table.
     pub(super) fn is_row_of_child(&self, value: &Expr, to: &DataType) -> bool {
         let is_variable = |e: &Expr| matches!(e, Expr::Param { .. });
         if !to.is_composite()

@@ -292,6 +292,7 @@ impl Binder<'_> {
     pub(super) fn can_assign(&self, from: &DataType, to: &DataType) -> bool {
         can_cast(from, to, CastContext::Assignment)
             || is_record(from) && to.base().is_composite()
+            || self.ctx.snapshot.is_subtype(from, &to.base())
             || self.resolver.user_cast(from, to, CastContext::Assignment).is_some()
     }
 
