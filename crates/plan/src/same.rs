@@ -125,7 +125,8 @@ fn alike(a: &Expr, b: &Expr, also: Also) -> bool {
     if widens && let Some(is_alike) = alike_but_for_width(a, b) {
         return is_alike;
     }
-    let volatile = matches!(also, Also::VolatileCalls | Also::VolatileCallsAndSubqueries);
+    let may_merge =
+        || matches!(also, Also::VolatileCalls | Also::VolatileCallsAndSubqueries) || !a.is_volatile_call();
     let same_expr = |a: &Expr, b: &Expr| alike(a, b, also);
     let list = |x: &[Expr], y: &[Expr]| x.len() == y.len() && x.iter().zip(y).all(|(p, q)| same_expr(p, q));
     match (a, b) {
@@ -140,17 +141,17 @@ fn alike(a: &Expr, b: &Expr, also: Also) -> bool {
         | (E::Param { index: i, .. }, E::Param { index: j, .. }) => i == j,
         (E::Call { function: f, args: x }, E::Call { function: g, args: y }) => {
             std::ptr::eq(f.def, g.def)
-                && (volatile || f.def.volatility != meridian_datum::Volatility::Volatile)
+                && may_merge()
                 && f.result_type.is_identical(&g.result_type)
                 && list(x, y)
         }
         (E::Session { function: f, args: x }, E::Session { function: g, args: y }) => {
-            f == g && (volatile || !f.is_volatile()) && list(x, y)
+            f == g && may_merge() && list(x, y)
         }
         (E::Routine { routine: f, args: x }, E::Routine { routine: g, args: y }) => {
             (f.desc.head.id, f.collation, f.has_unicode_cases)
                 == (g.desc.head.id, g.collation, g.has_unicode_cases)
-                && (volatile || f.desc.volatility != meridian_catalog::RoutineVolatility::Volatile)
+                && may_merge()
                 && list(x, y)
         }
         (
@@ -198,7 +199,7 @@ fn alike(a: &Expr, b: &Expr, also: Also) -> bool {
         (
             E::AnyAll { all: a, function: f, left: l, array: r },
             E::AnyAll { all: b, function: g, left: m, array: s },
-        ) => a == b && std::ptr::eq(f.def, g.def) && same_expr(l, m) && same_expr(r, s),
+        ) => a == b && std::ptr::eq(f.def, g.def) && may_merge() && same_expr(l, m) && same_expr(r, s),
         (E::Subscript { array: a, subscripts: s, .. }, E::Subscript { array: b, subscripts: t, .. }) => {
             same_expr(a, b) && list(s, t)
         }

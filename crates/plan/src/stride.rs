@@ -25,11 +25,6 @@ pub enum Stride {
     WrittenRows,
 }
 
-fn is_volatile_routine(function: &SetFunction) -> bool {
-    function
-        .any(&|f| matches!(f, SetFunction::Routine(r) if r.desc.volatility == RoutineVolatility::Volatile))
-}
-
 impl Plan {
     /// `true` if asking for a row may have effects.
     pub fn has_effects(&self) -> bool {
@@ -38,7 +33,7 @@ impl Plan {
             Operator::Project { exprs, .. } => exprs.iter().any(Expr::has_effects),
             Operator::Values { rows } => rows.iter().flatten().any(Expr::has_effects),
             Operator::TableFunction(f) => {
-                is_volatile_routine(&f.function)
+                f.function.has_effects()
                     || f.args.iter().any(Expr::has_effects)
                     || matches!(&f.function, SetFunction::Scalar(e) if e.has_effects())
             }
@@ -73,7 +68,7 @@ impl Places<'_> {
             match e {
                 Expr::Session { function: CatalogFunction::NextValue, .. } => draws = true,
                 Expr::Session { function: CatalogFunction::CurrentSetting, .. } => looks_up = true,
-                Expr::Session { function, .. } if function.is_volatile() => {
+                Expr::Session { function, .. } if e.is_volatile_call() => {
                     self.observes_draws |= function.is_about_sequences();
                     self.sets_by_row |= *function == CatalogFunction::SetConfig && !e.is_row_independent();
                     self.leaves_traces |= AdvisoryCall::of(*function).is_some();
@@ -84,7 +79,7 @@ impl Places<'_> {
                     let takes_row = !e.is_row_independent();
                     self.observes_draws |= reach.shares_session_state;
                     self.sets_by_row |= reach.shares_session_state && takes_row;
-                    if routine.desc.volatility == RoutineVolatility::Volatile {
+                    if e.is_volatile_call() {
                         let makes_key = may_be_defaults && !takes_row && reach.only_reads();
                         self.leaves_traces |= !makes_key;
                         (counts, draws) = (counts || !makes_key, draws || makes_key);
@@ -113,7 +108,7 @@ impl Places<'_> {
             Rel::Project { exprs, .. } => _ = self.note(exprs.iter().map(|(_, e)| e), false),
             Rel::Values { rows, .. } => _ = self.note(rows.iter().flatten(), false),
             Rel::Limit { limit, .. } => self.has_limit |= limit.is_some(),
-            Rel::Function { function, args, .. } if is_volatile_routine(function) => {
+            Rel::Function { function, args, .. } if function.has_effects() => {
                 // The call and its arguments are one place.
                 if !self.note(args, false) {
                     self.count += 1;

@@ -4,7 +4,7 @@
 
 use std::sync::Arc;
 
-use meridian_catalog::{Language, RoutineVolatility};
+use meridian_catalog::Language;
 use meridian_datum::{CastContext, DataType};
 
 use super::inline::variables_of;
@@ -55,7 +55,7 @@ impl Binder<'_> {
         let is_whole = self.draft.ctes.len() == ctes && inner.params.types.len() == args.len();
         self.draft.ctes.truncate(ctes);
         let effects = inner.finish().effects;
-        let mut rel = rel.filter(|_| is_whole && !effects.calls_volatile && !effects.has_effects)?;
+        let mut rel = rel.filter(|rel| is_whole && rel.may_replace_call())?;
         if !put_arguments(&mut rel, args) {
             return None;
         }
@@ -74,7 +74,7 @@ impl Binder<'_> {
             || self.acting_as.is_some();
         desc.language == Language::Sql
             && desc.returns_set
-            && desc.volatility != RoutineVolatility::Volatile
+            && routine.may_inline_rows()
             && !(desc.is_definer || desc.is_strict || is_stored)
             && desc.settings.is_empty()
             && self.nesting.can_inline(desc.head.id)

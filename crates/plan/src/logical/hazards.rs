@@ -9,6 +9,7 @@ use meridian_datum::Volatility;
 use super::{Rel, Unplanned};
 use crate::expr::Expr;
 use crate::physical::SetFunction;
+use crate::routine::Routine;
 
 /// A set of the constants below.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -26,6 +27,8 @@ impl Hazards {
     pub(super) const EFFECT: Hazards = Hazards(8);
     /// Rows are locked or written.
     pub(super) const LOCK: Hazards = Hazards(16);
+    /// A call with effects at any depth, also in a subquery that runs once.
+    pub(super) const DEEP_EFFECT: Hazards = Hazards(32);
 
     /// Each evaluation may give another value.
     pub(super) const BY_ROW: Hazards = Hazards::CALL.with(Hazards::CORRELATED);
@@ -46,7 +49,7 @@ impl Hazards {
     }
 
     fn of_effect(has_effect: bool) -> Hazards {
-        Hazards::CALL.with(Hazards::EFFECT).when(has_effect)
+        Hazards::CALL.with(Hazards::EFFECT).with(Hazards::DEEP_EFFECT).when(has_effect)
     }
 
     fn of_volatile_subquery(is_correlated: bool) -> Hazards {
@@ -71,9 +74,7 @@ impl Expr {
                 Hazards::CALL.when(function.def.volatility == Volatility::Volatile)
             }
             Expr::Session { function, .. } => Hazards::of_effect(function.is_volatile()),
-            Expr::Routine { routine, .. } => {
-                Hazards::of_effect(routine.desc.volatility == RoutineVolatility::Volatile)
-            }
+            Expr::Routine { routine, .. } => routine.hazards(),
             Expr::Subquery(s) => {
                 Hazards::of_volatile_subquery(!s.args.is_empty() && s.shared.is_none()).when(s.is_volatile)
             }
@@ -113,13 +114,18 @@ impl Expr {
     pub fn has_effects(&self) -> bool {
         self.hazards().has(Hazards::EFFECT)
     }
+
+    /// `true` if this node is a volatile call, whatever its operands are.
+    pub(crate) fn is_volatile_call(&self) -> bool {
+        self.own_hazards().has(Hazards::CALL)
+    }
 }
 
 impl Unplanned {
     /// The hazards of the subquery for the expression around it.
     fn hazards(&self) -> Hazards {
         let inner = self.rel.hazards();
-        let kept = Hazards(inner.0 & Hazards::ONCE.with(Hazards::LOCK).0);
+        let kept = Hazards(inner.0 & Hazards::ONCE.with(Hazards::LOCK).with(Hazards::DEEP_EFFECT).0);
         if inner.has(Hazards::BY_ROW) {
             kept.with(Hazards::of_volatile_subquery(
                 self.shared.is_none() && !self.rel.free_cols().is_empty(),
@@ -145,11 +151,22 @@ impl Rel {
     }
 }
 
+impl Routine {
+    pub(super) fn hazards(&self) -> Hazards {
+        Hazards::of_effect(self.desc.volatility == RoutineVolatility::Volatile)
+    }
+}
+
 impl SetFunction {
+    /// `true` if the call may change or observe state.
+    pub(crate) fn has_effects(&self) -> bool {
+        self.hazards().has(Hazards::EFFECT)
+    }
+
     pub(super) fn hazards(&self) -> Hazards {
         use SetFunction as F;
         match self {
-            F::Routine(routine) => Hazards::of_effect(routine.desc.volatility == RoutineVolatility::Volatile),
+            F::Routine(routine) => routine.hazards(),
             F::SlotChanges { consumes, .. } => Hazards::of_effect(*consumes),
             F::Cluster(_) => Hazards::of_effect(true),
             F::Lockstep(functions) => {

@@ -10,6 +10,7 @@ use super::risk::Risk;
 use super::{ColId, ColSet, Rel};
 use crate::expr::{Expr, SharedResult};
 use crate::physical::AggregateCall;
+use crate::routine::Routine;
 
 impl Expr {
     /// `true` if the expression may be evaluated in another place, for more or fewer rows.
@@ -27,7 +28,7 @@ impl Expr {
     pub(crate) fn may_repeat_for_matches(&self) -> bool {
         !self.any(&mut |e| {
             matches!(e, Expr::Call { function, .. }
-                if e.own_hazards().has(Hazards::CALL) && function.def.name != "clock_timestamp")
+                if e.is_volatile_call() && function.def.name != "clock_timestamp")
         })
     }
 
@@ -107,7 +108,19 @@ impl AggregateCall {
     }
 }
 
+impl Routine {
+    /// `true` if the function's query may take the place of its call in FROM. See also [`Rel::may_replace_call`].
+    pub(crate) fn may_inline_rows(&self) -> bool {
+        !self.hazards().has(Hazards::CALL)
+    }
+}
+
 impl Rel {
+    /// `true` if a function's query may merge with the caller's, whose conditions and limits then save it calls.
+    pub(crate) fn may_replace_call(&self) -> bool {
+        !self.hazards().has(Hazards::DEEP_EFFECT)
+    }
+
     /// Prepares the tree of a subquery. A volatile subquery in it that reads only the enclosing row then runs once for
     /// each run of the tree, like an InitPlan of PostgreSQL.
     pub(crate) fn share_subqueries_of_run(&mut self) {
