@@ -5,13 +5,17 @@ use std::collections::HashMap;
 use super::ColId;
 use crate::expr::Expr;
 
-/// A set of columns.
+/// A set of columns, with a bit for each id.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub(crate) struct ColSet(Vec<u64>);
+pub(crate) struct ColSet {
+    /// The ids below 64. Planning makes many sets, and most statements need no allocation for them.
+    first: u64,
+    rest: Vec<u64>,
+}
 
 impl ColSet {
     pub(crate) fn new() -> Self {
-        ColSet(Vec::new())
+        ColSet::default()
     }
 
     pub(crate) fn from_cols(cols: impl IntoIterator<Item = ColId>) -> Self {
@@ -21,11 +25,15 @@ impl ColSet {
     }
 
     pub(crate) fn insert(&mut self, c: ColId) {
-        let word = c / 64;
-        if self.0.len() <= word {
-            self.0.resize(word + 1, 0);
+        if c < 64 {
+            self.first |= 1 << c;
+            return;
         }
-        self.0[word] |= 1 << (c % 64);
+        let words = c / 64;
+        if self.rest.len() < words {
+            self.rest.resize(words, 0);
+        }
+        self.rest[words - 1] |= 1 << (c % 64);
     }
 
     pub(crate) fn extend(&mut self, cols: impl IntoIterator<Item = ColId>) {
@@ -34,34 +42,39 @@ impl ColSet {
         }
     }
 
+    fn word(&self, at: usize) -> u64 {
+        if at == 0 { self.first } else { self.rest.get(at - 1).copied().unwrap_or(0) }
+    }
+
     pub(crate) fn contains(&self, c: ColId) -> bool {
-        self.0.get(c / 64).is_some_and(|w| w & (1 << (c % 64)) != 0)
+        self.word(c / 64) & (1 << (c % 64)) != 0
     }
 
     pub(crate) fn union(&mut self, other: &ColSet) {
-        if self.0.len() < other.0.len() {
-            self.0.resize(other.0.len(), 0);
+        self.first |= other.first;
+        if self.rest.len() < other.rest.len() {
+            self.rest.resize(other.rest.len(), 0);
         }
-        for (a, b) in self.0.iter_mut().zip(&other.0) {
+        for (a, b) in self.rest.iter_mut().zip(&other.rest) {
             *a |= b;
         }
     }
 
     pub(crate) fn is_subset(&self, other: &ColSet) -> bool {
-        self.0.iter().enumerate().all(|(i, w)| w & !other.0.get(i).copied().unwrap_or(0) == 0)
+        (0..=self.rest.len()).all(|at| self.word(at) & !other.word(at) == 0)
     }
 
     pub(crate) fn intersects(&self, other: &ColSet) -> bool {
-        self.0.iter().zip(&other.0).any(|(a, b)| a & b != 0)
+        self.first & other.first != 0 || self.rest.iter().zip(&other.rest).any(|(a, b)| a & b != 0)
     }
 
     pub(crate) fn is_empty(&self) -> bool {
-        self.0.iter().all(|w| *w == 0)
+        self.first == 0 && self.rest.iter().all(|w| *w == 0)
     }
 
     pub(crate) fn iter(&self) -> impl Iterator<Item = ColId> + '_ {
-        self.0.iter().enumerate().flat_map(|(at, word)| {
-            let rests = std::iter::successors(Some(*word), |rest| Some(rest & rest.wrapping_sub(1)));
+        (0..self.rest.len() + 1).flat_map(move |at| {
+            let rests = std::iter::successors(Some(self.word(at)), |rest| Some(rest & rest.wrapping_sub(1)));
             rests.take_while(|rest| *rest != 0).map(move |rest| at * 64 + rest.trailing_zeros() as usize)
         })
     }
@@ -150,5 +163,23 @@ impl Expr {
             }
             _ => self.for_each_child_mut(&mut |c| c.substitute(map)),
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn ids_on_both_sides_of_a_word_are_kept_apart() {
+        let ids = [0, 63, 64, 127, 128, 300];
+        let mut all = ColSet::new();
+        for id in ids {
+            let one = ColSet::from_cols([id]);
+            assert!(!one.is_empty() && !all.contains(id) && !all.intersects(&one) && !one.is_subset(&all));
+            all.union(&one);
+            assert!(all.contains(id) && all.intersects(&one) && one.is_subset(&all));
+        }
+        assert_eq!(all.iter().collect::<Vec<_>>(), ids);
     }
 }

@@ -66,7 +66,7 @@ impl Conjuncts {
     pub(crate) fn guards_first(mut self) -> Self {
         // A later condition may read the setting that an earlier one changes.
         let mut sets = |e: &Expr| matches!(e, Expr::Session { function: CatalogFunction::SetConfig, .. });
-        if !self.0.iter().any(|cond| cond.any(&mut sets)) {
+        if self.0.len() > 1 && !self.0.iter().any(|cond| cond.any(&mut sets)) {
             self.0.sort_by_cached_key(Expr::risk);
         }
         self

@@ -15,8 +15,8 @@ pub(super) enum Risk {
     Any,
 }
 
-/// Functions and operators that have a result for all arguments.
-const TOTAL: &str = "= <> < <= > >= ->> -> #>> #> ? ?| ?& @> <@ && ^@ starts_with sort_key lower upper btrim ltrim \
+/// Functions and operators besides comparisons that have a result for all arguments.
+const TOTAL: &str = "->> -> #>> #> ? ?| ?& @> <@ && ^@ starts_with sort_key lower upper btrim ltrim \
     rtrim left right strpos char_length octet_length cardinality array_length jsonb_typeof json_typeof isfinite \
     sign floor ceil md5 reverse initcap isempty";
 
@@ -26,6 +26,7 @@ const MATCHES: [&str; 9] = ["regexp_like", "~", "~*", "!~", "!~*", "~~", "~~*", 
 fn risk_of_call(function: &ResolvedFunction, last: Option<&Expr>) -> Risk {
     let (name, types) = (function.def.name, &function.arg_types);
     match name {
+        "=" | "<>" | "<" | "<=" | ">" | ">=" => Risk::None,
         // No practical value reaches the 131,072 digits of `numeric`.
         "+" | "-" | "*" | "abs" if matches!(function.result_type, DataType::Numeric(_)) => Risk::None,
         "+" | "-" | "*" | "abs" if function.result_type.is_number() => Risk::Overflow,

@@ -21,45 +21,51 @@ impl Rel {
 
     /// The output columns, in order.
     pub(crate) fn cols(&self) -> Vec<ColId> {
+        let mut all = Vec::new();
+        self.for_each_col(&mut |col| all.push(col));
+        all
+    }
+
+    /// The output columns as a set.
+    pub(crate) fn col_set(&self) -> ColSet {
+        let mut all = ColSet::new();
+        self.for_each_col(&mut |col| all.insert(col));
+        all
+    }
+
+    fn for_each_col(&self, f: &mut impl FnMut(ColId)) {
         match self {
-            Rel::Get(g) => g.cols.clone(),
+            Rel::Get(g) => g.cols.iter().copied().for_each(f),
             Rel::Virtual { cols, .. }
             | Rel::Values { cols, .. }
             | Rel::Function { cols, .. }
             | Rel::Cte { cols, .. }
-            | Rel::Work { cols, .. } => cols.clone(),
-            Rel::Recursive(r) => r.cols.clone(),
+            | Rel::Work { cols, .. } => cols.iter().copied().for_each(f),
+            Rel::Recursive(r) => r.cols.iter().copied().for_each(f),
             Rel::Filter { input, .. }
             | Rel::Distinct { input }
             | Rel::Guard { input }
             | Rel::Lock { input, .. }
             | Rel::DistinctOn { input, .. }
             | Rel::Sort { input, .. }
-            | Rel::Limit { input, .. } => input.cols(),
-            Rel::Project { exprs, .. } => exprs.iter().map(|(c, _)| *c).collect(),
+            | Rel::Limit { input, .. } => input.for_each_col(f),
+            Rel::Project { exprs, .. } => exprs.iter().for_each(|(c, _)| f(*c)),
             Rel::Join { kind, left, right, .. } => {
-                let mut cols = left.cols();
+                left.for_each_col(f);
                 if kind.emits_right() {
-                    cols.extend(right.cols());
+                    right.for_each_col(f);
                 }
-                cols
             }
             Rel::Aggregate(a) => {
-                a.keys.iter().map(|(c, _)| *c).chain(a.aggs.iter().map(|(c, _)| *c)).collect()
+                a.keys.iter().map(|(c, _)| *c).chain(a.aggs.iter().map(|(c, _)| *c)).for_each(f)
             }
             Rel::Window { input, functions, .. } => {
-                let mut cols = input.cols();
-                cols.extend(functions.iter().map(|(c, _)| *c));
-                cols
+                input.for_each_col(f);
+                functions.iter().for_each(|(c, _)| f(*c));
             }
-            Rel::SetOp(s) => s.cols.clone(),
-            Rel::Modify(m) => m.returning.iter().flatten().map(|(c, _)| *c).collect(),
+            Rel::SetOp(s) => s.cols.iter().copied().for_each(f),
+            Rel::Modify(m) => m.returning.iter().flatten().for_each(|(c, _)| f(*c)),
         }
-    }
-
-    /// The output columns as a set.
-    pub(crate) fn col_set(&self) -> ColSet {
-        ColSet::from_cols(self.cols())
     }
 
     /// Calls `f` with the direct inputs.
@@ -297,7 +303,7 @@ impl Rel {
 
     fn gather(&self, used: &mut ColSet, made: &mut ColSet) {
         self.for_each_own_expr(&mut |e| e.collect_cols(used));
-        made.extend(self.cols());
+        made.union(&self.col_set());
         if let Rel::Modify(m) = self {
             made.extend(m.new_cols.iter().copied());
             if let Some(change) = &m.change {

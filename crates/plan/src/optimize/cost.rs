@@ -73,18 +73,19 @@ impl Estimator<'_> {
             Rel::Get(get) => self.access(get, Conjuncts::empty()),
             Rel::Filter { input, conds } => {
                 if let Rel::Get(get) = &**input {
-                    return self.access(get, conds) + self.subqueries(conds, self.rows(rel));
+                    return self.access(get, conds) + self.subqueries(conds, || self.rows(rel));
                 }
                 let rows = self.rows(input);
-                self.cost(input) + rows * COMPARE + self.subqueries(conds, rows)
+                self.cost(input) + rows * COMPARE + self.subqueries(conds, || rows)
             }
             Rel::Join { kind, left, right, on, lateral } => {
                 let (l, r) = (self.rows(left), self.rows(right));
+                let (of_left, of_right, emitted) = (self.cost(left), self.cost(right), self.rows(rel) * EMIT);
                 let inner = match (*lateral, super::equalities(on).is_empty()) {
-                    (true, _) => l * self.cost(right),
-                    (false, true) => self.cost(right) + l * r * COMPARE,
+                    (true, _) => l * of_right,
+                    (false, true) => of_right + l * r * COMPARE,
                     (false, false) => {
-                        let hashed = self.cost(right) + hash(l, r);
+                        let hashed = of_right + hash(l, r);
                         let found = self.lookup_cost(l, right, on).unwrap_or(f64::MAX);
                         let turned = match kind {
                             JoinKind::Inner => self.lookup_cost(r, left, on),
@@ -93,16 +94,14 @@ impl Estimator<'_> {
                         };
                         match turned {
                             // The left side is looked up, and not read besides.
-                            Some(turned)
-                                if turned + self.cost(right) < self.cost(left) + hashed.min(found) =>
-                            {
-                                return turned + self.cost(right) + self.rows(rel) * EMIT;
+                            Some(turned) if turned + of_right < of_left + hashed.min(found) => {
+                                return turned + of_right + emitted;
                             }
                             _ => hashed.min(found),
                         }
                     }
                 };
-                self.cost(left) + inner + self.rows(rel) * EMIT
+                of_left + inner + emitted
             }
             Rel::Aggregate(a) => {
                 let all = self.cost(&a.input) + self.rows(&a.input) * GROUP;
@@ -128,7 +127,7 @@ impl Estimator<'_> {
             }
             Rel::Project { input, exprs } => {
                 let rows = self.rows(input);
-                self.cost(input) + rows * COMPARE + self.subqueries(exprs.iter().map(|(_, e)| e), rows)
+                self.cost(input) + rows * COMPARE + self.subqueries(exprs.iter().map(|(_, e)| e), || rows)
             }
             Rel::Lock { input, .. } | Rel::Guard { input } | Rel::Limit { input, .. } => self.cost(input),
             Rel::SetOp(s) => self.cost(&s.left) + self.cost(&s.right),
@@ -149,12 +148,12 @@ impl Estimator<'_> {
     }
 
     /// Subqueries that run for each row, or once.
-    fn subqueries<'e>(&self, exprs: impl IntoIterator<Item = &'e Expr>, rows: f64) -> f64 {
+    fn subqueries<'e>(&self, exprs: impl IntoIterator<Item = &'e Expr>, rows: impl Fn() -> f64) -> f64 {
         let mut cost = 0.0;
         for e in exprs {
             e.any(&mut |e| {
                 if let Expr::Unplanned(u) = e {
-                    cost += if u.rel.free_cols().is_empty() { SUBQUERY } else { rows * SUBQUERY };
+                    cost += if u.rel.free_cols().is_empty() { SUBQUERY } else { rows() * SUBQUERY };
                 }
                 false
             });
