@@ -2,20 +2,21 @@
 //!
 //! A [`Rel::Guard`] stays in the tree until lowering, also when it holds nothing back. A rewrite that does not know it
 //! stops there. Two operations pass it: `optimize::barrier::cross` takes leakproof conditions below it, and
-//! [`lookup_conditions`] merges a table's conditions with a join's.
+//! [`lookup_conditions`] merges a table's conditions with a join's. [`super::Barriers`] validates the outcome.
 
-use meridian_datum::{Result, SqlError};
-
-use super::{ColSet, Conjuncts, Rel};
+use super::{Conjuncts, Rel};
 use crate::expr::Expr;
+
+/// `true` for the name of a built-in function or operator that reveals nothing about its operands.
+pub(super) fn compares(name: &str) -> bool {
+    matches!(name, "=" | "<>" | "<" | "<=" | ">" | ">=" | "sort_key" | "^@" | "starts_with")
+}
 
 /// `true` if a condition reveals nothing about a row: it has neither errors nor effects, and is quick.
 /// `is_harmless` may vouch for further operands of comparisons.
 pub(crate) fn is_leakproof(e: &Expr, is_harmless: &dyn Fn(&Expr) -> bool) -> bool {
     let is_safe = |e: &Expr| is_leakproof(e, is_harmless);
     let is_operand = |e: &Expr| is_safe(e) || is_harmless(e);
-    let compares =
-        |name: &str| matches!(name, "=" | "<>" | "<" | "<=" | ">" | ">=" | "sort_key" | "^@" | "starts_with");
     match crate::optimize::strip_relabel(e) {
         Expr::Const(..) | Expr::Column { .. } | Expr::Param { .. } | Expr::Outer { .. } => true,
         Expr::Call { function, args } => compares(function.def.name) && args.iter().all(is_operand),
@@ -84,44 +85,4 @@ impl Rel {
         self.for_each_input(&mut |input| found = found || input.hides_rows());
         found
     }
-}
-
-/// The tables that a tree reads behind a barrier, each by its first column.
-pub(crate) struct Barriers(ColSet);
-
-impl Barriers {
-    pub(crate) fn of(rel: &Rel) -> Barriers {
-        let mut guarded = ColSet::new();
-        for_each_table(rel, false, &mut |col, is_guarded| guarded.extend(is_guarded.then_some(col)));
-        if guarded.is_empty() {
-            return Barriers(guarded);
-        }
-        let mut open = ColSet::new();
-        for_each_table(rel, false, &mut |col, is_guarded| open.extend((!is_guarded).then_some(col)));
-        Barriers(ColSet::from_cols(guarded.iter().filter(|col| !open.contains(*col))))
-    }
-
-    /// Checks that the rewritten tree reads these tables behind a barrier too.
-    ///
-    /// # Errors
-    /// XX000, so that a wrong rewrite fails its statement and shows no row.
-    pub(crate) fn validate(&self, rel: &Rel) -> Result<()> {
-        let mut is_exposed = false;
-        if !self.0.is_empty() {
-            for_each_table(rel, false, &mut |col, is_guarded| {
-                is_exposed |= !is_guarded && self.0.contains(col)
-            });
-        }
-        if is_exposed { Err(SqlError::internal("invalid plan: a security barrier is lost")) } else { Ok(()) }
-    }
-}
-
-fn for_each_table(rel: &Rel, is_guarded: bool, f: &mut dyn FnMut(super::ColId, bool)) {
-    if let Rel::Get(get) = rel
-        && let Some(col) = get.cols.first()
-    {
-        f(*col, is_guarded);
-    }
-    let is_guarded = is_guarded || matches!(rel, Rel::Guard { .. });
-    rel.for_each_input(&mut |input| for_each_table(input, is_guarded, f));
 }

@@ -82,6 +82,17 @@ pub(crate) fn end_cost(est: Estimator<'_>, get: &Get, conds: &Conjuncts, col: Co
 
 impl Lowerer<'_> {
     pub(super) fn table(&mut self, get: &Get, conds: &Conjuncts, demand: Demand) -> Result<Lowered> {
+        self.barriers.validate_read(get, conds)?;
+        self.table_unchecked(get, conds, demand)
+    }
+
+    /// The same for conditions that may test an index's expression. Its writers have computed it for hidden rows too.
+    pub(super) fn table_unchecked(
+        &mut self,
+        get: &Get,
+        conds: &Conjuncts,
+        demand: Demand,
+    ) -> Result<Lowered> {
         let conds = conds.routines_last();
         match self.by_expected_arms(get, &conds, &demand)? {
             Some(lowered) => Ok(lowered),

@@ -94,6 +94,7 @@ impl Lowerer<'_> {
         };
         let by = if column.is_some() { column } else { self.indexed_expression(input, value)? };
         let Some(by) = by else { return Ok(None) };
+        self.barriers.validate_read(get, conds)?;
         let known = strip_relabel(crate::collated::as_key(value).map_or(&*value, |(text, _)| text));
         let is_nullable = known
             .as_column()
@@ -107,7 +108,7 @@ impl Lowerer<'_> {
             limit: Some(count(1)),
             ..Demand::columns(value.cols())
         };
-        let Lowered { plan, cols, ordered } = self.table(get, &conds, demand)?;
+        let Lowered { plan, cols, ordered } = self.table_unchecked(get, &conds, demand)?;
         if conds.iter().any(Expr::has_subquery) {
             self.note_retry();
         }

@@ -94,7 +94,7 @@ impl Lowerer<'_> {
         } else if exists {
             crate::optimize::drop_ordering(&mut rel);
         }
-        let rel = crate::optimize::optimize(rel, wanted, &self.est)?;
+        let (rel, _) = crate::optimize::optimize(rel, wanted, &self.est)?;
         self.frames.push(Vec::new());
         let mut demand = Demand::columns(ColSet::from_cols(wanted.iter().copied()));
         if exists {

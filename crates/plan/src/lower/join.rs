@@ -453,14 +453,11 @@ impl Lowerer<'_> {
         let has_order = !of_left.order.is_empty();
         let l = self.rel(left, Demand { needed: left_needed, ..of_left })?;
         // Conditions beyond the key are checked afterwards. The table's own may be policies, and come first.
-        let mut on: Vec<Expr> = Vec::new();
-        for (i, (a, b)) in pairs.iter().enumerate() {
-            if !key.iter().any(|(_, p)| *p == Some(i)) {
-                on.push(equal(a, b)?);
-            }
-        }
+        let beyond = pairs.iter().enumerate().filter(|(i, _)| !key.iter().any(|(_, p)| *p == Some(*i)));
+        let mut on = beyond.map(|(_, (a, b))| equal(a, b)).collect::<Result<Vec<Expr>>>()?;
         on.extend_from_slice(rest);
         let on = after_own(Conjuncts::new(on));
+        self.barriers.validate_read(get, &on[..conds.len()])?;
         let mut read = needed.clone();
         on.iter().for_each(|c| c.collect_cols(&mut read));
         let ordinals: Vec<usize> = (0..get.cols.len()).filter(|i| read.contains(get.cols[*i])).collect();

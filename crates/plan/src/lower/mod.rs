@@ -40,7 +40,7 @@ use meridian_catalog::CatalogSnapshot;
 use meridian_datum::{DataType, Datum, Result, SqlError};
 
 use crate::expr::Expr;
-use crate::logical::{ColId, ColSet, Order, Rel};
+use crate::logical::{Barriers, ColId, ColSet, Order, Rel};
 use crate::optimize::{Estimator, UNGUIDED};
 use crate::physical::{Aggregate, Operator, Plan};
 
@@ -105,6 +105,8 @@ struct Lowered {
 pub(crate) struct Lowerer<'a> {
     snapshot: &'a CatalogSnapshot,
     est: Estimator<'a>,
+    /// Those of the query that is being lowered, with its subqueries.
+    barriers: Barriers,
     /// Per enclosing subquery: the columns of outer rows that its plan reads.
     frames: Vec<Vec<(ColId, DataType)>>,
     /// The number of recursive terms around the tree that is being lowered.
@@ -134,6 +136,7 @@ impl<'a> Lowerer<'a> {
         Lowerer {
             snapshot: est.snapshot,
             est,
+            barriers: Barriers::default(),
             frames: Vec::new(),
             recursion_depth: 0,
             hoisted: ColSet::new(),
@@ -161,13 +164,15 @@ impl<'a> Lowerer<'a> {
 
     /// The same for a statement's own query. A cursor prefers an index to a sort, because it may be read only in part.
     pub(crate) fn query_for(&mut self, rel: Rel, cols: &[ColId], is_cursor: bool) -> Result<Plan> {
-        let rel = crate::optimize::optimize(rel, cols, &self.est)?;
+        let (rel, barriers) = crate::optimize::optimize(rel, cols, &self.est)?;
+        let outer = std::mem::replace(&mut self.barriers, barriers);
         let is_early =
             is_cursor && !limit::sort_keys(&rel).is_empty() && self.is_enabled(crate::PlanMethod::EarlyRows);
         let likely = is_early.then(|| self.est.rows(&rel) * CURSOR_PART);
         let lowered =
-            self.rel(&rel, Demand { likely, ..Demand::columns(ColSet::from_cols(cols.iter().copied())) })?;
-        arrange(lowered, cols)
+            self.rel(&rel, Demand { likely, ..Demand::columns(ColSet::from_cols(cols.iter().copied())) });
+        self.barriers = outer;
+        arrange(lowered?, cols)
     }
 
     /// Lowers a materialized common table expression and records its row estimate for its readers.

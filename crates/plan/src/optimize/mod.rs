@@ -34,6 +34,7 @@ mod unnest;
 mod unused;
 
 use meridian_datum::Result;
+use meridian_tuning::Variant;
 
 use crate::logical::{Barriers, ColId, ColSet, Conjuncts, Rel, VolatileCalls};
 
@@ -45,23 +46,37 @@ pub(crate) use prune::{Place, candidates, foremost, looked_up};
 pub(crate) use selectivity::Input;
 pub(crate) use unused::drop_ordering;
 
-/// Rewrites a plan of which the columns in `output` are read.
-pub(crate) fn optimize(mut rel: Rel, output: &[ColId], estimator: &Estimator<'_>) -> Result<Rel> {
-    let barriers = Barriers::of(&rel);
-    let calls = meridian_tuning::Variant::Checked.is_on().then(|| VolatileCalls::of(&rel));
-    guarded_columns::defer(&mut rel);
-    if estimator.guide.enabled.has(crate::PlanMethod::JoinRemoval) && unused::may_apply(&rel) {
-        unused::trim(&mut rel, ColSet::from_cols(output.iter().copied()));
-    }
-    let rel = push_down::push_down(rel, Conjuncts::none(), estimator);
-    barriers.validate(&rel)?;
-    calls.map_or(Ok(()), |calls| calls.validate(&rel))?;
-    Ok(rel)
+/// Rewrites a plan of which the columns in `output` are read. Its barriers serve to validate its lowering.
+pub(crate) fn optimize(rel: Rel, output: &[ColId], estimator: &Estimator<'_>) -> Result<(Rel, Barriers)> {
+    validated(rel, Conjuncts::none(), Variant::Checked.is_on(), |mut rel, conds| {
+        guarded_columns::defer(&mut rel);
+        if estimator.guide.enabled.has(crate::PlanMethod::JoinRemoval) && unused::may_apply(&rel) {
+            unused::trim(&mut rel, ColSet::from_cols(output.iter().copied()));
+        }
+        push_down::push_down(rel, conds, estimator)
+    })
 }
 
-/// The rows of an optimized plan that meet further conditions.
+/// The rows of an optimized plan that meet further conditions, which have no volatile call.
 pub(crate) fn restricted(rel: Rel, conds: Conjuncts, estimator: &Estimator<'_>) -> Result<Rel> {
-    let barriers = Barriers::of(&rel);
-    let rel = push_down::push_down(rel, conds, estimator);
-    barriers.validate(&rel).map(|()| rel)
+    let rewrite = |rel, conds| push_down::push_down(rel, conds, estimator);
+    Ok(validated(rel, conds, Variant::Checked.is_on(), rewrite)?.0)
+}
+
+/// Rewrites `rel` filtered by `conds`.
+///
+/// # Errors
+/// XX000 if the rewrite lets a leak pass a barrier. With `counts_calls`, also if it copies or loses a volatile call.
+pub(crate) fn validated(
+    rel: Rel,
+    conds: Conjuncts,
+    counts_calls: bool,
+    rewrite: impl FnOnce(Rel, Conjuncts) -> Rel,
+) -> Result<(Rel, Barriers)> {
+    let barriers = Barriers::of(&rel, &conds);
+    let calls = counts_calls.then(|| VolatileCalls::of(&rel));
+    let rel = rewrite(rel, conds);
+    barriers.validate(&rel)?;
+    calls.map_or(Ok(()), |calls| calls.validate(&rel))?;
+    Ok((rel, barriers))
 }

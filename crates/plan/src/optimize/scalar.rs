@@ -226,9 +226,10 @@ pub(super) fn join_target(rel: Rel, est: &Estimator<'_>) -> Rel {
     let mut by_row = plain.postpone(runs_by_row);
     match join(Rel::Get(Box::new(get.clone())).filter(plain), by_row.iter_mut(), est) {
         joined @ Rel::Join { .. } => {
-            let mut input = Box::new(joined.filter(by_row));
-            if matches!(rel, Rel::Guard { .. }) {
+            let (mut input, mut layer) = (Box::new(joined.filter(by_row)), &rel);
+            while let Rel::Guard { input: below } = layer {
                 input = Box::new(Rel::Guard { input });
+                layer = below;
             }
             Rel::Lock { input, is_limited: false }
         }
