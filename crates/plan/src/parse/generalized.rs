@@ -68,7 +68,7 @@ fn is_literal(token: &Token) -> bool {
 /// The text with `_` for each literal and without comments, up to the first token that ends beyond `bytes_max`.
 pub fn without_literals(sql: &str, bytes_max: usize) -> String {
     let (mut out, mut last) = (String::with_capacity(sql.len().min(bytes_max)), 0);
-    for (token, place) in lexer::places(sql) {
+    for (token, place) in lexer::places_without_words(sql) {
         if place.start > last && !out.is_empty() {
             out.push(' ');
         }

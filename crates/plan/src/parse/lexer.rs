@@ -16,7 +16,7 @@ use super::strings::{self, Kind};
 
 /// Reads a whole text.
 pub(super) fn tokens(sql: &str) -> Result<Vec<TokenWithSpan>> {
-    let mut lexer = Lexer { sql, bytes: sql.as_bytes(), at: 0, known: (0, 1) };
+    let mut lexer = Lexer::new(sql);
     let mut out = Vec::with_capacity(sql.len().min(1 << 20) / 5 + 1);
     loop {
         lexer.skip_blanks()?;
@@ -33,10 +33,18 @@ pub(super) fn tokens(sql: &str) -> Result<Vec<TokenWithSpan>> {
 
 /// The tokens of a text with their bytes, one at a time. They end at a lexical error.
 pub(super) fn places(sql: &str) -> impl Iterator<Item = (Token, std::ops::Range<usize>)> {
-    let mut lexer = Lexer { sql, bytes: sql.as_bytes(), at: 0, known: (0, 1) };
+    places_of(Lexer::new(sql))
+}
+
+/// The same with `_` for each unquoted word. Looking up key words is most of a lexer's work.
+pub(super) fn places_without_words(sql: &str) -> impl Iterator<Item = (Token, std::ops::Range<usize>)> {
+    places_of(Lexer { skips_words: true, ..Lexer::new(sql) })
+}
+
+fn places_of(mut lexer: Lexer<'_>) -> impl Iterator<Item = (Token, std::ops::Range<usize>)> {
     std::iter::from_fn(move || {
         lexer.skip_blanks().ok()?;
-        let start = Some(lexer.at).filter(|at| *at < sql.len())?;
+        let start = Some(lexer.at).filter(|at| *at < lexer.sql.len())?;
         Some((lexer.token().ok()?, start..lexer.at))
     })
     .fuse()
@@ -55,7 +63,7 @@ pub(crate) fn spellings(sql: &str) -> Vec<&str> {
 
 /// The contents of the `/* */` comments before the first token of a text.
 pub(super) fn leading_comments(sql: &str) -> Vec<&str> {
-    let mut lexer = Lexer { sql, bytes: sql.as_bytes(), at: 0, known: (0, 1) };
+    let mut lexer = Lexer::new(sql);
     let mut comments = Vec::new();
     loop {
         let start = lexer.at;
@@ -74,7 +82,7 @@ pub(super) fn leading_comments(sql: &str) -> Vec<&str> {
 /// # Errors
 /// Lexical errors, and 0A000 for `U&'...'`.
 pub fn with_escape_strings(sql: &str) -> Result<(String, Vec<char>)> {
-    let mut lexer = Lexer { sql, bytes: sql.as_bytes(), at: 0, known: (0, 1) };
+    let mut lexer = Lexer::new(sql);
     let (mut text, mut escaped, mut copied) = (String::with_capacity(sql.len() + 8), Vec::new(), 0);
     loop {
         lexer.skip_blanks()?;
@@ -111,6 +119,7 @@ pub(super) struct Lexer<'a> {
     pub(super) at: usize,
     /// A byte and its position, from which later positions are counted.
     known: (usize, u64),
+    skips_words: bool,
 }
 
 /// Names of kinds of indexes, by which sqlparser knows them.
@@ -138,7 +147,11 @@ fn is_blank(b: u8) -> bool {
     matches!(b, b' ' | b'\t' | b'\n' | b'\r' | 0x0b | 0x0c)
 }
 
-impl Lexer<'_> {
+impl<'a> Lexer<'a> {
+    fn new(sql: &'a str) -> Self {
+        Lexer { sql, bytes: sql.as_bytes(), at: 0, known: (0, 1), skips_words: false }
+    }
+
     pub(super) fn peek(&self, ahead: usize) -> u8 {
         self.bytes.get(self.at + ahead).copied().unwrap_or(0)
     }
@@ -284,6 +297,9 @@ impl Lexer<'_> {
         let start = self.at;
         while self.at < self.bytes.len() && continues_name(self.bytes[self.at]) {
             self.at += 1;
+        }
+        if self.skips_words {
+            return Token::Char('_');
         }
         let text = &self.sql[start..self.at];
         // The dialect reads the arguments of XMLTABLE, so sqlparser must take it for a function.
