@@ -108,6 +108,9 @@ fn crypt(password: &str, salt: &str) -> Result<String> {
         Some("$2a" | "$2y") => bcrypt(password, salt),
         // It repeats a mistake in how older versions read letters that are not ASCII.
         Some("$2x") => return Err(SqlError::unsupported("crypt() with a salt for $2x$").with_hint(HINT)),
+        Some("$5$" | "$6$") => {
+            return Err(SqlError::unsupported("crypt() with a salt for SHA-2").with_hint(HINT));
+        }
         Some("$1$") => md5_crypt(password, salt),
         _ if salt.len() >= 2 => {
             return Err(SqlError::unsupported("crypt() with a salt for DES").with_hint(HINT));
@@ -141,7 +144,7 @@ fn salt(ctx: &EvalContext, a: &[Datum]) -> Result<Datum> {
                 digits(u32::from_be_bytes([0, word[0], word[1], word[2]]), 4, &mut out);
             }
         }
-        name @ ("des" | "xdes") => {
+        name @ ("des" | "xdes" | "sha256crypt" | "sha512crypt") => {
             return Err(SqlError::unsupported(format_args!("gen_salt('{name}')")).with_hint(HINT));
         }
         _ => return Err(SqlError::invalid_parameter("gen_salt: Unknown salt algorithm")),
@@ -213,7 +216,7 @@ impl Mode {
             "aes" | "aes-cbc" | "rijndael" | "rijndael-cbc" => true,
             "aes-ecb" | "rijndael-ecb" => false,
             "bf" | "bf-cbc" | "bf-ecb" | "blowfish" | "3des" | "3des-cbc" | "3des-ecb" | "des"
-            | "des-cbc" | "des-ecb" | "cast5" => {
+            | "des-cbc" | "des-ecb" | "cast5" | "aes-cfb" => {
                 return Err(SqlError::unsupported(format_args!("the cipher {cipher}")));
             }
             _ => return Err(unknown()),
