@@ -351,9 +351,16 @@ fn of_float(format: &str, value: f64, significant: usize) -> Result<Datum> {
     Ok(write(template, negative, &digits))
 }
 
+fn of_integer(ctx: &crate::EvalContext, format: &str, value: i64) -> Result<Datum> {
+    // PostgreSQL writes an `integer` in scientific notation as a double, so a tie goes to the even digit.
+    if format.contains(['E', 'e']) && Template::parse(format)?.scientific {
+        return of_float(format, value as f64, 15);
+    }
+    of_numeric(ctx, format, &Decimal::from(value))
+}
+
 pub(super) const FUNCTIONS: &[FunctionDef] = &[
-    def("to_char", &[Int4, Text], Text, |ctx, a| of_numeric(ctx, text(&a[1]), &Decimal::from(int(&a[0]))))
-        .stable(),
+    def("to_char", &[Int4, Text], Text, |ctx, a| of_integer(ctx, text(&a[1]), int(&a[0]))).stable(),
     def("to_char", &[Int8, Text], Text, |ctx, a| of_numeric(ctx, text(&a[1]), &Decimal::from(int(&a[0]))))
         .stable(),
     def("to_char", &[Numeric, Text], Text, |ctx, a| of_numeric(ctx, text(&a[1]), num(&a[0]))).stable(),

@@ -490,10 +490,11 @@ impl Read {
             (has_year, has_month, has_day) = (true, true, true);
         };
         let mut day_of_year = self.day_of_year;
+        let mut year_of_week = self.shown_year().0;
         if self.julian != 0 {
             whole(self.julian - 2_451_545);
+            year_of_week = civil(self.julian - 2_451_545).year;
         }
-        let year_of_week = self.shown_year().0;
         if self.week != 0 {
             if self.calendar == Some(Calendar::IsoWeek) {
                 // Sunday ends the week.
