@@ -3,6 +3,7 @@
 //! A value is its family (4 or 6), the address with all bits behind the mask cleared, the mask's length, and the whole address.
 //! Bytes in this order sort as `network_cmp` does: by the bits that both masks cover, then by their length, then by the rest.
 
+use std::cmp::Reverse;
 use std::net::{Ipv4Addr, Ipv6Addr};
 
 use super::{Cast, PlainType, comparisons, expect_plain, in_parentheses, keep, malformed};
@@ -287,13 +288,40 @@ fn merged(a: &[Datum]) -> Result<Datum> {
 /// `abbrev(cidr)`: without octets that are zero anyway.
 fn abbreviated(address: Address) -> String {
     if address.width != 32 {
-        return address.show(true);
+        return format!("{}/{}", abbreviated_groups(address), address.length);
     }
     let octets = address.length.div_ceil(8).max(1) as usize;
     let bytes = (address.value as u32).to_be_bytes();
     let shown: Vec<String> = bytes[..octets].iter().map(u8::to_string).collect();
     format!("{}/{}", shown.join("."), address.length)
 }
+
+/// The groups of an IPv6 network that its mask reaches, and at least two. The longest run of zeros becomes `::`.
+fn abbreviated_groups(address: Address) -> String {
+    let count = address.length.div_ceil(16).max(2) as usize;
+    let groups = Ipv6Addr::from(address.value).segments();
+    let zeros = |from: usize| groups[from..count].iter().take_while(|group| **group == 0).count();
+    let start = (0..count).min_by_key(|from| Reverse(zeros(*from))).unwrap_or(0);
+    let end = start + zeros(start);
+    let mut parts: Vec<String> = groups[..count].iter().map(|group| format!("{group:x}")).collect();
+    if start == 0 && count > 6 && (end == 6 || (end == 5 && groups[5] == 0xffff)) {
+        let bytes = address.value.to_be_bytes();
+        let octets = &bytes[12..address.length.div_ceil(8).max(14) as usize];
+        parts.truncate(6);
+        parts.push(octets.iter().map(u8::to_string).collect::<Vec<_>>().join("."));
+    }
+    if start == end {
+        parts.join(":")
+    } else {
+        format!("{}::{}", parts[..start].join(":"), parts[end..].join(":"))
+    }
+}
+
+/// Before cluster version 6, `abbrev` left an IPv6 network as it is.
+pub(super) const EARLIER: &[FunctionDef] = &[def("abbrev", &[C], Ty::Text, |_, a| {
+    let address = address(&a[0]);
+    Ok(Datum::from(if address.width == 32 { abbreviated(address) } else { address.show(true) }))
+})];
 
 fn holds(a: &Datum, b: &Datum, strictly: bool) -> Result<Datum> {
     let (a, b) = (address(a), address(b));

@@ -274,6 +274,7 @@ pub(crate) const OPERATORS: &[&[FunctionDef]] = &[
 pub(crate) static EARLIER: &[&[FunctionDef]] = &[
     citext::EARLIER,
     hstore::EARLIER,
+    inet::EARLIER,
     intarray::EARLIER,
     ltree::EARLIER,
     money::EARLIER,
