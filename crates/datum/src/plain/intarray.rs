@@ -25,7 +25,20 @@ const Q: Ty = Ty::Plain(&QUERY_INT);
 
 /// Reads a `query_int`.
 pub(crate) fn formula(text: &str) -> Result<Formula<i32>> {
-    Formula::read(text, |word| word.parse().ok().filter(|_| !word.starts_with('+')))
+    Formula::read(text, number)
+}
+
+/// A number of a `query_int`. With a leading zero it is octal, and ends before an 8 or a 9.
+fn number(word: &str) -> Option<i32> {
+    let digits = word.strip_prefix('-').unwrap_or(word);
+    if !digits.bytes().all(|b| b.is_ascii_digit()) {
+        return None;
+    }
+    if digits.starts_with('0') {
+        i32::from_str_radix(word.split(['8', '9']).next()?, 8).ok()
+    } else {
+        word.parse().ok()
+    }
 }
 
 fn read(text: &str) -> Result<Vec<u8>> {

@@ -36,7 +36,7 @@ pub(crate) static HSTORE: PlainType = PlainType {
     },
     default_modifier: -1,
     has_hidden: false,
-    read: |_, text| text::read(text).map(|pairs| stored(&pairs)),
+    read: |ctx, text| text::read(ctx, text).map(|pairs| stored(&pairs)),
     write: |_, bytes| text::write(&pairs(bytes)),
     receive,
     send,

@@ -1,12 +1,15 @@
 //! The text of an `hstore`.
 
 use super::{Key, Pairs};
+use crate::context::EvalContext;
 use crate::error::{Result, SqlError};
 use crate::state::SqlState;
 
 struct Reader<'a> {
     text: &'a str,
     at: usize,
+    /// Under version 18, a vertical tab is a blank too.
+    skips_vertical_tabs: bool,
 }
 
 impl Reader<'_> {
@@ -20,8 +23,12 @@ impl Reader<'_> {
         Some(c)
     }
 
+    fn is_blank(&self, c: char) -> bool {
+        c.is_ascii_whitespace() || (c == '\x0b' && self.skips_vertical_tabs)
+    }
+
     fn skip_blanks(&mut self) {
-        while self.peek().is_some_and(|c| c.is_ascii_whitespace()) {
+        while self.peek().is_some_and(|c| self.is_blank(c)) {
             self.bump();
         }
     }
@@ -51,7 +58,7 @@ impl Reader<'_> {
                 None if is_quoted => return Err(self.unexpected()),
                 Some('=') if !is_quoted && is_key => break,
                 Some(',') if !is_quoted && !is_key => break,
-                Some(c) if !is_quoted && c.is_ascii_whitespace() => break,
+                Some(c) if !is_quoted && self.is_blank(c) => break,
                 None => break,
                 Some('\\') => {
                     self.bump();
@@ -67,8 +74,8 @@ impl Reader<'_> {
     }
 }
 
-pub(super) fn read(text: &str) -> Result<Pairs> {
-    let mut reader = Reader { text, at: 0 };
+pub(super) fn read(ctx: &EvalContext, text: &str) -> Result<Pairs> {
+    let mut reader = Reader { text, at: 0, skips_vertical_tabs: ctx.postgres_version().is_18() };
     let mut pairs = Pairs::new();
     loop {
         reader.skip_blanks();

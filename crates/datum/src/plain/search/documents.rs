@@ -35,9 +35,12 @@ pub(super) fn of_json(config: &Configuration, json: &Datum, leaves: Leaves) -> R
     collector.finish().map(|d| document_value(&d)).map_err(sql_error)
 }
 
-fn weight(datum: &Datum) -> Result<Weight> {
+fn weight(ctx: &EvalContext, datum: &Datum) -> Result<Weight> {
     let letter = text(datum).chars().next().unwrap_or('\0');
     Weight::of_letter(letter).ok_or_else(|| {
+        if ctx.postgres_version().is_18() {
+            return SqlError::invalid_parameter(format!("unrecognized weight: \"{}\"", text(datum)));
+        }
         let message = format!("unrecognized weight: {}", letter as u32);
         SqlError::new(SqlState::INTERNAL_ERROR, message)
     })
@@ -120,13 +123,13 @@ pub(in crate::plain) const FUNCTIONS: &[FunctionDef] = &[
     })
     .stable(),
     def("length", &[V], Int4, |_, a| Ok(Datum::Int(document(&a[0]).entries().len() as i64))),
-    def("setweight", &[V, InternalChar], V, |_, a| {
-        Ok(document_value(&document(&a[0]).weighted(weight(&a[1])?, |_| true)))
+    def("setweight", &[V, InternalChar], V, |ctx, a| {
+        Ok(document_value(&document(&a[0]).weighted(weight(ctx, &a[1])?, |_| true)))
     }),
-    def("setweight", &[V, InternalChar, TextArray], V, |_, a| {
+    def("setweight", &[V, InternalChar, TextArray], V, |ctx, a| {
         let is_meant =
             |word: &str| texts(&a[2]).inspect(|_| meridian_budget::tick(8)).any(|meant| meant == Some(word));
-        Ok(document_value(&document(&a[0]).weighted(weight(&a[1])?, is_meant)))
+        Ok(document_value(&document(&a[0]).weighted(weight(ctx, &a[1])?, is_meant)))
     }),
     def("strip", &[V], V, |_, a| Ok(document_value(&document(&a[0]).stripped()))),
     def("ts_delete", &[V, Text], V, |_, a| {
