@@ -295,7 +295,9 @@ impl Settings {
                 Ok(())
             }
             None if is_custom(name) => {
-                defaults.insert(name.to_ascii_lowercase(), value.into());
+                let key = name.to_ascii_lowercase();
+                let normal = value::normal_custom(&key, value)?;
+                defaults.insert(key, normal.into());
                 Ok(())
             }
             None => Err(unknown(name)),
@@ -375,11 +377,12 @@ impl Settings {
             }
             None if is_custom(name) => {
                 let key = name.to_ascii_lowercase();
+                let normal = value.map(|given| value::normal_custom(&key, given)).transpose()?;
                 // Once it was set, it is there, and empty where nothing else is left.
                 if !self.defaults.contains_key(&key) {
                     Arc::make_mut(&mut self.defaults).insert(key.clone(), "".into());
                 }
-                (key, value.map(str::to_owned))
+                (key, normal)
             }
             None if name.contains('.') && !is_reserved(name) => {
                 let message = format!("invalid configuration parameter name \"{name}\"");

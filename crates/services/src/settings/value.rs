@@ -410,6 +410,18 @@ impl Kind {
     }
 }
 
+/// The normal form of a custom setting's value. Those of PL/pgSQL are checked, because a wrong one would silently act as
+/// the default. An empty value stands for none.
+pub(super) fn normal_custom(name: &str, value: &str) -> Result<String, SqlError> {
+    let kind = match name {
+        _ if value.is_empty() => Kind::Text,
+        "plpgsql.check_asserts" | "plpgsql.print_strict_params" => Kind::Bool,
+        "plpgsql.variable_conflict" => Kind::Enum(&["error", "use_variable", "use_column"]),
+        _ => Kind::Text,
+    };
+    kind.normalise(name, value, "")
+}
+
 fn number(name: &str, value: &str, unit: Unit, is_integer: bool) -> Result<f64, SqlError> {
     parse_number(value, unit, is_integer).map_err(|why| match why {
         NotANumber::Syntax => invalid(name, value),
