@@ -59,6 +59,17 @@ async fn a_prepared_statement_runs_with_parameters() {
 }
 
 #[tokio::test]
+async fn result_formats_are_counted_only_for_a_statement_with_rows() {
+    let world = World::new().await;
+    let mut s = table(&world).await;
+    for (sql, fits) in [("delete from t", true), ("select a from t", false)] {
+        s.parse("", sql, &[]).await.unwrap();
+        let params = BindParams { result_formats: &[Format::Binary, Format::Text], ..NO_PARAMS };
+        assert_eq!(s.bind("", "", params).await.is_ok(), fits, "{sql}");
+    }
+}
+
+#[tokio::test]
 async fn a_failed_block_does_not_move_a_held_cursor() {
     let world = World::new().await;
     let mut s = table(&world).await;

@@ -266,8 +266,10 @@ impl Session {
             );
             return Err(SqlError::new(SqlState::PROTOCOL_VIOLATION, message));
         }
-        let columns = plan.rows.as_ref().map_or(0, |r| r.fields.len());
-        if bind.result_formats.len() > 1 && bind.result_formats.len() != columns {
+        if let Some(columns) = plan.rows.as_ref().map(|rows| rows.fields.len())
+            && bind.result_formats.len() > 1
+            && bind.result_formats.len() != columns
+        {
             let message = format!(
                 "bind message has {} result formats but query has {columns} columns",
                 bind.result_formats.len()
