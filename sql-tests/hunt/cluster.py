@@ -85,6 +85,10 @@ class Cluster(Meridian):
                        "--region", self.regions[node], "--memory-mb", "1024", env=os.environ | variants | variables)
             self.awake.add(node)
 
+    def bring_up(self) -> None:
+        self.boot(self.nodes)
+        self.await_clients()
+
     def kill(self, nodes: Iterable[int]) -> None:
         for node in list(nodes):
             self.awake.discard(node)

@@ -62,8 +62,7 @@ def restart(turn: Round, world: World) -> None:
     cluster = turn.random.choice([world.cluster, world.standby, partners_of(world).outside])
     with turn.midway():
         cluster.kill(cluster.nodes)
-        cluster.boot(cluster.nodes)
-        cluster.await_clients()
+        cluster.bring_up()
 
 
 @at_either_site
@@ -83,8 +82,7 @@ def rehearse(turn: Round, world: World) -> None:
     if deleted := chains - set(partners.scheduled.iterdir()):
         raise Fault("chains", f"the detached copy has deleted the primary's backups {deleted}")
     copy.destroy(copy.nodes)
-    primary.boot(primary.nodes)
-    primary.await_clients()
+    primary.bring_up()
     copy.initialise("--standby-of", primary.peers, "--name", f"standby{next(partners.numbers)}")
 
 
@@ -96,8 +94,7 @@ def fail_over(turn: Round, world: World) -> None:
     new.kill(new.nodes)
     write_what_will_be_lost(turn, world)
     old.kill(old.nodes)
-    new.boot(new.nodes)
-    new.await_clients()
+    new.bring_up()
     new.command("standby", "promote", "--yes")
     world.exchange_roles()
     old.boot(old.nodes)
@@ -114,15 +111,13 @@ def set_back(turn: Round, world: World) -> None:
     primary.stop(*primary.nodes)
     for data, copy in folders:
         shutil.copytree(data, copy)
-    primary.boot(primary.nodes)
-    primary.await_clients()
+    primary.bring_up()
     write_what_will_be_lost(turn, world)
     until("the standby has it", lambda: ids(standby, "item") == ids(primary, "item"))
     primary.destroy(primary.nodes)
     for data, copy in folders:
         copy.rename(data)
-    primary.boot(primary.nodes)
-    primary.await_clients()
+    primary.bring_up()
     partners_of(world).settle(may_have_forked=True)
 
 

@@ -26,6 +26,7 @@ from faults import UNSUPPORTED, Fault, described, expect_equal
 from feature import Feature
 from pairs.pair import until
 from servers.meridian import SQL
+from stepping import EXCLUDES
 from stream import Message
 from world import VERSION, World
 
@@ -305,8 +306,7 @@ def run_in_step(publication: str, world: World) -> None:
 
 
 FEATURE = Feature(
-    # These spare no node or no job, hold back the newest SQL, or move the client to another site.
-    excludes=["power", "cancel", "upgrade", "switch", "subscribers", "regions"],
+    excludes=EXCLUDES,
     changes=[partial(run_in_step, publication) for publication in PUBLICATIONS],
     gives_cue=True,
     checks=[lambda world: world.note(world.cluster.command("upgrade", "check"))],
