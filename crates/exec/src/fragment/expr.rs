@@ -99,9 +99,25 @@ pub(super) fn encode(scope: Scope<'_>, e: &Expr) -> Option<wire::Expr> {
 
 /// `true` for a JSON path that may have `.time_tz()`, which uses the session's time zone even in an immutable function.
 fn may_show_zone(scope: Scope<'_>, e: &Expr) -> bool {
-    let lacks_it = |path: meridian_datum::Datum| !path.expect_str().unwrap_or_default().contains(".time_tz(");
-    e.ty() == DataType::JsonPath
-        && !(e.is_row_independent() && is_self_contained(e) && scope.datum(e, Row::None).is_ok_and(lacks_it))
+    e.ty() == DataType::JsonPath && !is_known_text(scope, e, |path| !path.contains(".time_tz("))
+}
+
+/// `true` for a call that may name its zone by an abbreviation, whose meaning depends on the session's settings.
+fn may_abbreviate_zone(scope: Scope<'_>, function: &ResolvedFunction, args: &[Expr]) -> bool {
+    match (function.def.name, args) {
+        ("timezone", [zone, _]) | ("date_trunc" | "date_add" | "date_subtract", [_, _, zone]) => {
+            let is_full_name = |name: &str| name.contains('/') || name.eq_ignore_ascii_case("UTC");
+            zone.ty().base().is_string() && !is_known_text(scope, zone, is_full_name)
+        }
+        _ => false,
+    }
+}
+
+/// `true` for a text that is the same in each row and passes the test.
+fn is_known_text(scope: Scope<'_>, e: &Expr, test: impl Fn(&str) -> bool) -> bool {
+    e.is_row_independent()
+        && is_self_contained(e)
+        && scope.datum(e, Row::None).is_ok_and(|text| test(text.expect_str().unwrap_or_default()))
 }
 
 /// Gets the first chance to encode each subexpression that is no constant.
@@ -132,6 +148,7 @@ fn encode_within<'e>(
     let mut sent = match e {
         Expr::Column { index, .. } => wire::Expr { number: *index as u32, ..of(Form::Column) },
         Expr::Call { args, .. } if args.iter().any(|arg| may_show_zone(scope, arg)) => return None,
+        Expr::Call { function, args } if may_abbreviate_zone(scope, function, args) => return None,
         Expr::Call { function, .. } => named(Form::Call, function)?,
         Expr::AnyAll { all, function, .. } => wire::Expr { flag: *all, ..named(Form::AnyAll, function)? },
         Expr::Cast { from, to, context, .. } if is_portable(&from.base(), to) => {

@@ -286,4 +286,22 @@ mod tests {
             assert_eq!(Fragment::decode(&shipped.bytes).unwrap().joins.len(), usize::from(is_sent), "{ty}");
         }
     }
+
+    #[test]
+    fn a_call_travels_only_if_its_zone_is_the_same_in_each_session() {
+        let types = [DataType::Text, DataType::TimestampTz];
+        let function = Arc::new(meridian_datum::lookup_function("timezone", &types).unwrap());
+        let named = |name: &str| Expr::Const(Datum::from(name), DataType::Text);
+        let eval = EvalContext::default();
+        for (zone, is_sent) in [
+            (named("Asia/Kolkata"), true),
+            (named("utc"), true),
+            (named("IST"), false),
+            (Expr::Column { index: 1, ty: DataType::Text }, false),
+        ] {
+            let args = vec![zone, Expr::Column { index: 0, ty: DataType::TimestampTz }];
+            let call = Expr::Call { function: function.clone(), args };
+            assert_eq!(expr::encode(Scope::of_row_in(&eval), &call).is_some(), is_sent);
+        }
+    }
 }
