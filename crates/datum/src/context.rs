@@ -312,10 +312,18 @@ impl EvalContext {
         mixed(self.random.fetch_add(self.step, Ordering::Relaxed).wrapping_add(self.step))
     }
 
-    /// The zone that an abbreviation in lower case means. Since PostgreSQL 18, those of the session's zone come first.
+    /// The zone that an abbreviation in lower case means.
     pub(crate) fn abbreviation(&self, word: &str) -> Option<TimeZone> {
-        let own = self.postgres_version().is_18().then(|| self.time_zone.own_abbreviation(word));
-        own.flatten().or_else(|| self.formats.abbreviations.find(word))
+        self.own_abbreviation(word).or_else(|| self.formats.abbreviations.find(word))
+    }
+
+    /// The meaning of an abbreviation in the session's zone, which comes first since PostgreSQL 18.
+    pub(crate) fn own_abbreviation(&self, word: &str) -> Option<TimeZone> {
+        // These names mean the same in each zone, so their plans need not depend on the session's.
+        if !self.postgres_version().is_18() || word.contains('/') || word.eq_ignore_ascii_case("UTC") {
+            return None;
+        }
+        self.time_zone.own_abbreviation(word)
     }
 
     /// A [wide](crate::row_id) key for a new row in a table without a primary key. A session counts up from a random number:

@@ -414,6 +414,9 @@ pub(crate) fn zone_named(ctx: &EvalContext, name: &str) -> Result<TimeZone> {
         /// A query names the same zone for each of its rows.
         static LAST: RefCell<Option<(Abbreviations, String, TimeZone)>> = const { RefCell::new(None) };
     }
+    if let Some(own) = ctx.own_abbreviation(name) {
+        return Ok(own);
+    }
     let list = ctx.formats.abbreviations;
     LAST.with_borrow_mut(|last| match last {
         Some((last_list, last_name, zone)) if *last_list == list && last_name.as_str() == name => {

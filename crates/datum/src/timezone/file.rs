@@ -128,6 +128,12 @@ impl Zone {
         offsets.all(|o| Some(o) == first)
     }
 
+    /// Each offset that an abbreviation has stood for.
+    pub(super) fn offsets_named(&self, abbreviation: &str) -> impl Iterator<Item = i32> {
+        let kinds = self.kinds.iter().chain(self.rule.iter().flat_map(Rule::kinds));
+        kinds.filter(move |kind| kind.name.eq_ignore_ascii_case(abbreviation)).map(|kind| kind.offset)
+    }
+
     /// The rule, where it holds already.
     fn rule_at(&self, at: i64) -> Option<&Rule> {
         self.rule.as_ref().filter(|_| self.changes.last().is_none_or(|(last, _)| at >= *last))

@@ -94,8 +94,9 @@ impl TimeZone {
     /// The meaning of an abbreviation that this zone has had at some time, such as `LMT`.
     pub(crate) fn own_abbreviation(&self, word: &str) -> Option<TimeZone> {
         let TimeZone::Named(zone) = self else { return None };
-        let (first, last) = (zone.offset_of(word, unix(i64::MIN))?, zone.offset_of(word, unix(0))?);
-        Some(match first == last {
+        let mut offsets = zone.offsets_named(word);
+        let first = offsets.next()?;
+        Some(match offsets.all(|offset| offset == first) {
             true => TimeZone::Fixed(first),
             false => TimeZone::Abbreviated(zone.clone(), word.to_ascii_uppercase().into()),
         })
