@@ -135,3 +135,26 @@ async fn a_write_is_complete_after_its_first_row() {
         assert_eq!(value(&mut session, "select count(*) from t where stock = 20").await, "5000", "{sql}");
     }
 }
+
+#[tokio::test]
+async fn a_fetch_moves_its_cursor_at_once_and_sends_its_rows_in_parts() {
+    for hold in ["", "with hold"] {
+        let world = World::new().await;
+        let mut session = shop(&world, 5).await;
+        run(&mut session, &format!("begin; declare c scroll cursor {hold} for select id from t order by id"))
+            .await;
+        if !hold.is_empty() {
+            run(&mut session, "commit").await;
+        }
+        assert_eq!(
+            limited(&mut session, &["fetch 2 c", "", ""]).await,
+            "1\nSUSPENDED\n2\nSUSPENDED\nFETCH 0\n"
+        );
+        assert_eq!(limited(&mut session, &["fetch 2 c", "fetch c"]).await, "3\nSUSPENDED\n5\nSUSPENDED\n");
+        assert_eq!(
+            limited(&mut session, &["fetch backward all c", ""]).await,
+            "4\nSUSPENDED\n3\nSUSPENDED\n"
+        );
+        assert_eq!(limited(&mut session, &["fetch prior c"]).await, "FETCH 0\n");
+    }
+}

@@ -122,7 +122,7 @@ impl Session {
                 "CALL"
             }
             SessionStatement::Fetch { name, direction, is_move } => {
-                Box::pin(self.fetch_from((name, *direction, *is_move), describes, rows, sink)).await?;
+                Box::pin(self.fetch_from((name, *direction, *is_move), call, sink)).await?;
                 return Ok(Flow::Done);
             }
             SessionStatement::Close(name) => self.close_cursor(name.as_deref())?,

@@ -29,6 +29,7 @@ use crate::run::rows::{Feed, Form};
 use crate::run::running::Running;
 use crate::session::Session;
 use crate::txn::Txn;
+use crate::txn::journal::{Call, Lost};
 
 fn plan_of_cursor(query: &PlannedStatement) -> Arc<CachedPlan> {
     Arc::new(CachedPlan::new(query.clone(), None, None, &CatalogSnapshot::default(), None))
@@ -152,10 +153,10 @@ impl Session {
     pub(crate) async fn fetch_from(
         &mut self,
         (name, direction, is_move): (&str, FetchDirection, bool),
-        describes: bool,
-        rows: Option<&Arc<RowDescription>>,
+        call: &Call,
         sink: &mut dyn ResultSink,
     ) -> Result<(), SqlError> {
+        let (describes, rows) = (call.describes, call.rows.as_ref());
         self.take_over(name)?;
         let mut portal = self.portals.remove(name).ok_or_else(|| unknown_cursor(name))?;
         if portal.has_failed() {
@@ -180,27 +181,40 @@ impl Session {
             sink.describe(&rows);
         }
         let can_be_late = crate::carry::fetch_can_be_late(&self.txn, &portal);
-        let fetched = self.pull(&mut portal, direction, (!is_move).then_some(&*rows), sink).await;
+        let limit = call.suspends.as_ref().map_or(u64::MAX, |suspension| suspension.max_rows.into());
+        let fetched = self.pull(&mut portal, direction, (!is_move).then_some(&*rows), limit, sink).await;
+        let is_held_over = portal.is_held_over();
         self.txn.attempt.carry.is_running &= can_be_late;
         if let (PortalState::Running(running), Some(t)) = (&portal.state, self.txn.open()) {
             t.attempt.deferred.note_portal_moved(name, running.position() as usize);
         }
         self.portals.put_back(name, portal, &fetched);
         self.client.note_cursors(&self.txn, &self.portals);
-        let count = fetched?;
+        let (count, rest) = fetched?;
         self.client.send_warnings(sink);
+        if let (Some(suspension), Some(rest)) = (&call.suspends, rest) {
+            if is_held_over {
+                // This FETCH is no step, so a replay would not make its portal again.
+                self.txn.journal.lose(Lost::SessionState);
+            }
+            self.portals.insert(&suspension.name, suspension.portal(call, *rest));
+            sink.suspended();
+            return Ok(());
+        }
         sink.complete(if is_move { CommandTag::Move(count) } else { CommandTag::Fetch(count) });
         Ok(())
     }
 
-    /// Takes rows from a cursor, and sends them where they are described. Returns how many there were.
+    /// Takes rows from a cursor, and sends them where they are described. Returns how many there were. If they reach the
+    /// `limit` of an Execute message, the cursor still moves all the way, and the other rows are returned too.
     async fn pull(
         &mut self,
         portal: &mut Portal,
         direction: FetchDirection,
         rows: Option<&RowDescription>,
+        limit: u64,
         sink: &mut dyn ResultSink,
-    ) -> Result<u64, SqlError> {
+    ) -> Result<(u64, Option<Box<Running>>), SqlError> {
         // One that Bind has made may not have begun.
         if let (PortalState::New, StatementPlan::Query(_) | StatementPlan::PointSelect(_)) =
             (&portal.state, &portal.plan.planned.plan)
@@ -216,13 +230,13 @@ impl Session {
             return Err(SqlError::unsupported("FETCH or MOVE in a portal that is not a query")
                 .with_hint("Run the portal with the Execute message."));
         }
-        let Some(running) = portal.as_running() else { return Ok(0) };
+        let Some(running) = portal.as_running() else { return Ok((0, None)) };
         if rows.is_none() && matches!(direction, FetchDirection::Forward(0) | FetchDirection::Relative(0)) {
-            return Ok(running.is_on_row().into());
+            return Ok((running.is_on_row().into(), None));
         }
         // Even a NO SCROLL cursor may be rewound while it has not moved.
         if rows.is_none() && matches!(direction, FetchDirection::AllBackward) && running.is_at_start() {
-            return Ok(0);
+            return Ok((0, None));
         }
         self.begin_calls(running).await?;
         let reads = running.is_reading();
@@ -234,7 +248,13 @@ impl Session {
             running.statement.clone(),
             rows.map_or(Form::Dropped, |rows| Form::Data { rows, describes: false, fill: None }),
         );
-        self.advance(&statement, Feed::Portal { running, is_forward }, wanted, form, sink).await
+        let feed = Feed::Portal { running: &mut *running, is_forward };
+        let sent = self.advance(&statement, feed, wanted.min(limit), form, sink).await?;
+        if sent < limit {
+            return Ok((sent, None));
+        }
+        let rest = self.serve(Box::pin(running.set_aside(is_forward, wanted - sent)).as_mut()).await?;
+        Ok((sent, Some(Box::new(rest))))
     }
 
     /// CLOSE.

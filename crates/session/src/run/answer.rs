@@ -17,6 +17,7 @@ pub(crate) fn command_tag(tag: &Tag, rows: u64, affected: u64) -> CommandTag {
         Tag::Delete => CommandTag::Delete(affected),
         Tag::Merge => CommandTag::Merge(affected),
         Tag::Copy => CommandTag::Copy(rows.max(affected)),
+        Tag::Plain("FETCH") => CommandTag::Fetch(rows),
         Tag::Plain(s) => CommandTag::Plain(s),
     }
 }

@@ -86,7 +86,12 @@ impl Portal {
         let mut call = Call::new(self.plan.clone(), std::mem::take(&mut self.params), self.rows.clone());
         // pgJDBC sends a limit of 1 with every write. It means nothing for a statement without rows.
         let may_suspend = || match &self.plan.planned.plan {
-            StatementPlan::Session(command) => matches!(**command, SessionStatement::Execute { .. }),
+            StatementPlan::Session(command) => {
+                matches!(
+                    **command,
+                    SessionStatement::Execute { .. } | SessionStatement::Fetch { is_move: false, .. }
+                )
+            }
             other => matches!(other, StatementPlan::Query(_)),
         };
         if max_rows > 0 && self.rows.is_some() && may_suspend() {
@@ -241,4 +246,12 @@ pub(crate) struct Suspension {
     pub(crate) prepared: Arc<Prepared>,
     /// The number that Bind has given it.
     pub(crate) serial: u64,
+}
+
+impl Suspension {
+    /// The portal of the `call`, with the rows that it has yet to send.
+    pub(crate) fn portal(&self, call: &Call, running: Running) -> Portal {
+        let portal = Portal::running(self.prepared.clone(), call.plan.clone(), running, Hold::Transaction);
+        Portal { rows: call.rows.clone(), serial: self.serial, ..portal }
+    }
 }

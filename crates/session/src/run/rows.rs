@@ -16,7 +16,7 @@ use super::begin::Begun;
 use crate::api::{CommandTag, CopyHeader, Flow, ResultSink, RowDescription};
 use crate::carry;
 use crate::protocol::extended::{cannot_be_run, unknown_portal};
-use crate::run::portal::{Hold, Portal, PortalState, Suspension};
+use crate::run::portal::{Portal, PortalState, Suspension};
 use crate::run::running::Running;
 use crate::session::Session;
 use crate::txn::journal::Call;
@@ -234,9 +234,7 @@ impl Session {
     ) -> Result<(), SqlError> {
         self.client.note_cursors(&self.txn, &self.portals);
         let running = self.start_taped(begun, Some(false), false).await?;
-        let mut portal =
-            Portal::running(suspension.prepared.clone(), call.plan.clone(), running, Hold::Transaction);
-        (portal.rows, portal.serial) = (call.rows.clone(), suspension.serial);
+        let mut portal = suspension.portal(call, running);
         if suspension.max_rows > 0 {
             self.send_part(&suspension.name, &mut portal, suspension.max_rows, sink).await?;
         }

@@ -338,6 +338,19 @@ impl Running {
         Ok(Some(rows.project(&(0..first_key).collect::<Vec<_>>())))
     }
 
+    /// Passes `most` rows at most, and returns them for another portal to send.
+    pub(crate) async fn set_aside(&mut self, is_forward: bool, mut most: u64) -> Result<Running, SqlError> {
+        let mut passed = Running::new(self.statement.clone(), CursorPlace::default(), Some(false));
+        passed.first_key = None;
+        while most > 0
+            && let Some(rows) = self.next(is_forward, most).await?
+        {
+            most -= rows.len() as u64;
+            passed.tape.push(&self.statement, rows).await?;
+        }
+        Ok(passed)
+    }
+
     /// Goes to where a FETCH begins. Returns whether it then moves forward, and over how many rows.
     pub(crate) async fn aim(&mut self, direction: FetchDirection) -> Result<(bool, u64), SqlError> {
         use FetchDirection as D;

@@ -143,7 +143,7 @@ pub(crate) enum Lost {
     ClusterChange,
     /// A statement has released an advisory lock from before the transaction.
     SessionLock,
-    /// A routine has changed prepared statements or held cursors in a way that no retry takes back.
+    /// A routine or a suspended FETCH has changed prepared statements or held cursors in a way that no retry takes back.
     SessionState,
     /// The arguments of an EXECUTE have called a user-defined function or one with effects, which is not recorded.
     Arguments,
