@@ -203,3 +203,26 @@ async fn a_read_after_a_lock_sees_its_last_holder_at_read_committed() {
         assert!(told.ends_with(&format!("[n]\n{rows}\nSELECT 1\n")), "{read}: {told}");
     }
 }
+
+#[tokio::test]
+async fn modes_that_were_undone_are_gone() {
+    let world = World::new().await;
+    let mut s = world.session().await;
+    let ask = "select current_setting('transaction_isolation'), current_setting('transaction_read_only')";
+    let (begin, read_only, fail) =
+        ("begin isolation level repeatable read", "set transaction read only", "select 1 / 0");
+    for (script, modes) in [
+        (&[begin, read_only, fail, "rollback and chain"][..], "serializable | off"),
+        (&[begin, read_only, fail, "commit and chain"], "serializable | off"),
+        (&[begin, read_only, "rollback and chain", fail, "rollback and chain"], "repeatable read | on"),
+        (&[begin, "savepoint s", read_only, "rollback and chain"], "repeatable read | off"),
+        (&[begin, "savepoint s", read_only, fail, "commit and chain"], "repeatable read | off"),
+        (&[begin, "savepoint s", read_only, "commit and chain"], "repeatable read | on"),
+        (&[begin, read_only, "reset transaction_read_only"], "repeatable read | off"),
+        (&[begin, "reset transaction_isolation"], "serializable | off"),
+    ] {
+        last(&mut s, script).await;
+        assert_eq!(last(&mut s, &[ask]).await.lines().nth(1), Some(modes), "{script:?}");
+        last(&mut s, &["rollback"]).await;
+    }
+}

@@ -157,6 +157,10 @@ impl Session {
                 self.client.as_setter(&self.snapshot(), |setter| setter.check(name, value.as_deref()))?;
                 self.client.set(&mut self.txn, name, value.as_deref(), *local, sink)?
             }
+            SessionStatement::Reset(Some(name)) if self.txn.modes.show(name).is_some() => {
+                self.client.set(&mut self.txn, name, None, false, sink)?;
+                "RESET"
+            }
             SessionStatement::Reset(name) => self.client.reset(&self.snapshot(), name.as_deref())?,
             SessionStatement::Prepare { name, types, statement } => {
                 self.load_past_catalog(statement).await?;
@@ -263,7 +267,7 @@ impl Session {
         sink: &mut dyn ResultSink,
     ) -> Result<&'static str, SqlError> {
         let t = &self.txn;
-        let (explicit, failed, modes) = (t.is_explicit(), t.is_failed(), t.modes.clone());
+        let (explicit, failed, modes) = (t.is_explicit(), t.is_failed(), t.modes_at_end(!t.is_failed()));
         if !explicit {
             if chain {
                 return Err(only_in_block("COMMIT AND CHAIN"));
@@ -295,7 +299,7 @@ impl Session {
         sink: &mut dyn ResultSink,
     ) -> Result<&'static str, SqlError> {
         let t = &self.txn;
-        let (explicit, modes) = (t.is_explicit(), t.modes.clone());
+        let (explicit, modes) = (t.is_explicit(), t.modes_at_end(false));
         if !explicit {
             if chain {
                 return Err(only_in_block("ROLLBACK AND CHAIN"));
@@ -342,6 +346,23 @@ impl Session {
                 "DISCARD TEMP"
             }
         })
+    }
+}
+
+impl Txn {
+    /// The modes for AND CHAIN. As in PostgreSQL, a rollback first undoes what was set since the first savepoint, and
+    /// an error outside of savepoints has undone all that the block has set, also in its BEGIN.
+    fn modes_at_end(&self, commits: bool) -> Modes {
+        let mut modes = self.modes.clone();
+        match (self.attempt.savepoints.first(), &self.start) {
+            (Some((_, first)), _) if !commits => {
+                (modes.read_only, modes.may_begin_writing) =
+                    (first.modes.read_only, first.modes.may_begin_writing);
+            }
+            (None, Some(start)) if self.is_failed() => modes = start.modes.clone(),
+            _ => {}
+        }
+        modes
     }
 }
 
@@ -398,6 +419,9 @@ impl Client {
     fn chain(&mut self, txn: &mut Txn, temporary: &Option<Temporaries>, portals: &Portals, modes: Modes) {
         self.open_txn(txn, temporary, portals);
         txn.modes = modes.chained();
+        if let Some(start) = &mut txn.start {
+            start.modes = txn.modes.clone();
+        }
         self.open_block(txn, temporary, portals);
     }
 
@@ -454,6 +478,9 @@ impl Client {
         match name.to_ascii_lowercase().as_str() {
             "transaction_isolation" => {
                 let default = Modes::new(&self.settings.effective()).isolation;
+                if value.is_none() && txn.modes.isolation == default {
+                    return Ok("SET");
+                }
                 let level = value.unwrap_or(&*default).to_ascii_lowercase();
                 // A trial assignment validates the value.
                 let mark = self.settings.lock().mark();
