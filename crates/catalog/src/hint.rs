@@ -20,7 +20,7 @@ pub enum Hint {
     Storage = 2,
     /// `SET COMPRESSION`: its letter there.
     Compression = 3,
-    /// `REPLICA IDENTITY`: its letter in `pg_class`, or of the index that it is.
+    /// `REPLICA IDENTITY`: its letter in `pg_class`, or of the index that it is. The table keeps the `i` of a dropped one.
     Identity = 4,
     /// `CLUSTER ON`: of an index.
     Clustered = 5,
@@ -166,6 +166,11 @@ impl TableDesc {
             self.notes.comments.extend(after.notes.comments.get(&part).map(|text| (part, text.clone())));
         }
         let (before, after) = (&before.notes.hints, &after.notes.hints);
+        // An identity whose index has gone in an earlier step has moved to the table, and yields to a stated one.
+        let [old, new] = [before, after].map(|hints| hints.iter().find(|(key, _)| key.1 == Hint::Identity));
+        if old != new {
+            self.notes.hints.remove(&(Part::Whole, Hint::Identity));
+        }
         self.notes.hints.retain(|key, _| after.contains_key(key) || !before.contains_key(key));
         for (key, value) in after {
             if before.get(key) != Some(value) {

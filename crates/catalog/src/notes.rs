@@ -133,6 +133,12 @@ impl TableDesc {
         let is_column = |part: Part| self.columns.iter().any(|column| Part::Column(column.id) == part);
         notes.comments.retain(|part, _| self.has(*part));
         notes.grants.retain(|part, _| self.has(*part));
+        // The identity outlasts its index, so that no other key takes that place unnoticed by subscribers.
+        let orphan =
+            self.notes.hints.iter().find(|((part, hint), _)| *hint == Hint::Identity && !self.has(*part));
+        if let Some((_, letter)) = orphan {
+            notes.hints.entry((Part::Whole, Hint::Identity)).or_insert_with(|| letter.clone());
+        }
         notes
             .hints
             .retain(|(part, hint), _| self.has(*part) || (*hint == Hint::Collation && is_column(*part)));
