@@ -508,6 +508,16 @@ impl CatalogSnapshot {
         self.users(table.into()).iter().filter(own).filter_map(|r| self.sequence(r.from.0))
     }
 
+    /// `true` if a sequence is listed as unlogged. One that has no word of its own on that is like the table that owns it.
+    pub fn is_unlogged(&self, sequence: &SequenceDesc) -> bool {
+        let key = (Part::Whole, crate::Hint::Unlogged);
+        let owner = sequence.owned_by.and_then(|(table, ..)| self.table(table));
+        match sequence.head.notes.hints.get(&key) {
+            Some(letter) => letter == "u",
+            None => owner.is_some_and(|table| table.notes.hints.contains_key(&key)),
+        }
+    }
+
     /// The sequence of an identity column. Others may be OWNED BY the same column.
     pub fn identity_sequence(&self, table: TableId, column: ColumnId) -> Option<&Arc<SequenceDesc>> {
         self.sequences_of(table, column).find(|s| matches!(s.owned_by, Some((.., Bond::Internal))))

@@ -2,8 +2,8 @@
 
 use meridian_catalog::objects::is_listed;
 use meridian_catalog::{
-    AccessMethod, Bond, CatalogSnapshot, ColumnDesc, ColumnId, Direction, Hint, Identity, IndexColumn,
-    IndexDesc, IndexState, Part, Reference, TableDesc, TableId, TableRef, VirtualTable, default_oid,
+    AccessMethod, CatalogSnapshot, ColumnDesc, ColumnId, Direction, Hint, Identity, IndexColumn, IndexDesc,
+    IndexState, Part, Reference, TableDesc, TableId, TableRef, VirtualTable, default_oid,
 };
 use meridian_datum::{DataType, Datum, EvalContext, to_text};
 
@@ -133,9 +133,6 @@ pub(super) fn pg_class(ctx: Context<'_>, table: &VirtualTable) -> Rows {
         }
     }
     for (s, schema) in ctx.sequences() {
-        // The sequence of an identity is like its table.
-        let owner = s.owned_by.filter(|(_, _, bond)| *bond == Bond::Internal);
-        let owner = owner.and_then(|(table, ..)| ctx.scope.snapshot.table(table));
         rows.push([
             oid(s.head.id.oid()),
             text(&*s.head.name),
@@ -145,11 +142,11 @@ pub(super) fn pg_class(ctx: Context<'_>, table: &VirtualTable) -> Rows {
             oid(s.counter_id().oid()),
             Datum::Float4(1.0),
             flag(false),
-            match s.head.notes.hints.get(&(Part::Whole, Hint::Unlogged)) {
-                _ if s.head.id.is_temporary() => text("t"),
-                Some(letter) => text(&**letter),
-                None => owner.map_or_else(|| text("p"), |table| persistence(table)),
-            },
+            text(match s.head.id.is_temporary() {
+                true => "t",
+                false if ctx.scope.snapshot.is_unlogged(s) => "u",
+                false => "p",
+            }),
             text("S"),
             int(SEQUENCE_COLUMNS.len()),
             int(0),

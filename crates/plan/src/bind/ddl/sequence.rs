@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use meridian_catalog::{
-    Bond, ColumnId, Head, Identity, Notes, Object, ObjectId, Relation, SchemaId, SequenceDesc, TableId,
-    TableRef,
+    Bond, ColumnId, Head, Hint, Identity, Notes, Object, ObjectId, Part, Relation, SchemaId, SequenceDesc,
+    TableId, TableRef,
 };
 use meridian_datum::{DataType, Result, SqlError, SqlState};
 
@@ -98,10 +98,7 @@ fn define(mut s: SequenceDesc, is_new: bool, options: &SequenceOptions) -> Resul
             O::Cache(n) => s.cache = *n,
             O::Logged(logged) => {
                 let letter = if *logged { "p" } else { "u" };
-                s.head.notes.hints.insert(
-                    (meridian_catalog::Part::Whole, meridian_catalog::Hint::Unlogged),
-                    letter.to_owned(),
-                );
+                s.head.notes.hints.insert((Part::Whole, Hint::Unlogged), letter.to_owned());
             }
             _ => {}
         }
@@ -195,9 +192,21 @@ impl DdlBinder<'_> {
             define(plain(schema, relation, DataType::Int8), true, reversed.as_ref().unwrap_or(options))?;
         let mut sequence = defined.sequence;
         if let Some(owner) = owner_named(options) {
-            sequence.owned_by = self.owning_column(owner, schema)?;
+            self.set_owning_column(&mut sequence, owner)?;
         }
         Ok(Ddl::CreateObject(Object::Sequence(Arc::new(sequence))))
+    }
+
+    /// `OWNED BY`. The sequence stays as logged as it is. If its table is the same, it follows that from now on.
+    fn set_owning_column(&mut self, sequence: &mut SequenceDesc, owner: (&[String], u32)) -> Result<()> {
+        let (snapshot, key) = (self.ctx.snapshot, (Part::Whole, Hint::Unlogged));
+        let was_unlogged = snapshot.is_unlogged(sequence);
+        sequence.owned_by = self.owning_column(owner, sequence.head.schema)?;
+        sequence.head.notes.hints.remove(&key);
+        if snapshot.is_unlogged(sequence) != was_unlogged {
+            sequence.head.notes.hints.insert(key, if was_unlogged { "u" } else { "p" }.to_owned());
+        }
+        Ok(())
     }
 
     /// The column of `OWNED BY`.
@@ -288,7 +297,7 @@ impl DdlBinder<'_> {
                 let message = "cannot change ownership of identity sequence";
                 return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message));
             }
-            sequence.owned_by = self.owning_column(owner, old.head.schema)?;
+            self.set_owning_column(&mut sequence, owner)?;
         }
         Ok(Ddl::AlterSequence { sequence: Box::new(sequence), restart })
     }
