@@ -15,6 +15,7 @@ mod backups;
 mod block_ddl;
 mod budget;
 mod carry;
+mod casts;
 mod catalog_size;
 mod change_routes;
 mod claims;

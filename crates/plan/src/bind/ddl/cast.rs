@@ -1,12 +1,13 @@
-//! CREATE CAST.
+//! CREATE CAST and DROP CAST.
 
 use std::sync::Arc;
 
-use meridian_catalog::{CastDesc, Object, ObjectId, SchemaId};
+use meridian_catalog::{CastDesc, Object, ObjectId, Part, SchemaId};
 use meridian_datum::{CastContext, DataType, Result, SqlError, SqlState, can_cast};
 use sqlparser::ast;
 
 use super::DdlBinder;
+use crate::bind::Binder;
 use crate::ddl::Ddl;
 use crate::parse::{RoutineName, Subject};
 
@@ -27,6 +28,51 @@ impl DdlBinder<'_> {
                 format!("cast from type {from} to type {to} does not exist"),
             )
         })
+    }
+
+    /// Refuses to drop a cast that a view, a default or a policy applies. They look for it at each use and record no
+    /// reference, so they would fail afterwards, or convert through text. Those that are dropped too do not count.
+    pub(super) fn refuse_cast_in_use(
+        &self,
+        cast: ObjectId,
+        is_dropped: impl Fn((ObjectId, Part)) -> bool,
+    ) -> Result<()> {
+        let snapshot = self.ctx.snapshot;
+        let check = |user: (ObjectId, Part), bind: &dyn Fn(&mut Binder<'_>) -> Result<()>| -> Result<()> {
+            let mut binder = Binder::new(self.ctx, "");
+            binder.only_defines = true;
+            // A definition that fails already loses nothing.
+            if is_dropped(user) || bind(&mut binder).is_err() || !binder.effects.uses.contains(&cast) {
+                return Ok(());
+            }
+            Err(SqlError::unsupported(format!("dropping a cast while {} uses it", self.describe(user)))
+                .with_hint("Drop that definition first."))
+        };
+        for object in snapshot.objects().filter(|object| self.is_here(object.id())) {
+            if let Object::View(view) = object {
+                check((view.head.id, Part::Whole), &|b| b.stored_query(&view.query).map(drop))?;
+            }
+        }
+        for table in snapshot.tables().filter(|table| self.is_here(table.id.into())) {
+            let id = ObjectId::from(table.id);
+            if let Some(view) = &table.materialized {
+                check((id, Part::Whole), &|b| b.stored_query(&view.query).map(drop))?;
+            }
+            for column in table.columns.iter().filter(|column| !column.generated) {
+                if let Some(text) = &column.default {
+                    check((id, Part::Default(column.id)), &|b| b.stored_default(text, id, column).map(drop))?;
+                }
+            }
+            for policy in &table.notes.security.policies {
+                for sql in policy.using.iter().chain(&policy.check) {
+                    check((id, Part::Policy(policy.oid)), &|b| {
+                        let cols = b.draft.new_cols(table.columns.len());
+                        b.kept_condition(sql, table, &cols).map(drop)
+                    })?;
+                }
+            }
+        }
+        Ok(())
     }
 
     /// A cast changes what every statement of the database means, so only the owner of one of its types makes one.

@@ -322,6 +322,14 @@ impl DdlBinder<'_> {
                 }
             }
         }
+        // A cast that goes with one of its types leaves no value to convert.
+        let is_cast = |id: &ObjectId| matches!(snapshot.object(*id), Some(Object::Cast(_)));
+        let is_routine = |id: &ObjectId| matches!(snapshot.object(*id), Some(Object::Routine(_)));
+        if roots.iter().all(|id| is_cast(id) || cascade && is_routine(id)) {
+            for cast in gone.iter().filter(|id| is_cast(id)) {
+                self.refuse_cast_in_use(*cast, |user| gone.contains(&user.0) || parts.contains(&user))?;
+            }
+        }
         // A foreign key to a partitioned table depends on each partition.
         for table in gone.iter().filter_map(|id| snapshot.table(TableId(id.0))) {
             for (child, key) in snapshot.keys_to_rows(table) {
