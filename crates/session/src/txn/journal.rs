@@ -190,7 +190,9 @@ impl Lost {
             Lost::SessionLock => {
                 "It has released an advisory lock of the session and is therefore not run again unnoticed."
             }
-            Lost::SessionState => "A routine has changed the session beyond what a retry can take back.",
+            Lost::SessionState => {
+                "A routine or a FETCH has changed the session beyond what a retry can take back."
+            }
             Lost::Arguments => {
                 "An argument of EXECUTE has called a function, so it is not run again unnoticed."
             }
