@@ -8,7 +8,7 @@ use bytes::Bytes;
 use futures::future::join_all;
 use meridian_catalog::CatalogCache;
 use meridian_catalog::advisory::{
-    AdvisoryLock, Holder, LockOwner, LockRequest, UnreadableLock, decode_lease, encode_lease,
+    AdvisoryLock, Holder, LockRequest, UnreadableLock, decode_lease, encode_lease,
 };
 use meridian_keys::{AdvisoryKey, SystemKey};
 use meridian_kv_api::{
