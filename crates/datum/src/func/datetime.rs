@@ -431,12 +431,6 @@ pub(crate) fn zone_named(ctx: &EvalContext, name: &str) -> Result<TimeZone> {
     })
 }
 
-/// Like [`zone_named`], but the abbreviations of the session's zone come first. Only stable functions may use it, because
-/// an index records no settings for an immutable one.
-pub(crate) fn zone_in_session(ctx: &EvalContext, name: &str) -> Result<TimeZone> {
-    ctx.abbreviation(&name.to_ascii_lowercase()).map_or_else(|| zone_named(ctx, name), Ok)
-}
-
 /// The same where a number is an offset as ISO 8601 has it, eastwards.
 fn zone_or_offset(ctx: &EvalContext, name: &str) -> Result<TimeZone> {
     match name.as_bytes().first() {
@@ -447,7 +441,7 @@ fn zone_or_offset(ctx: &EvalContext, name: &str) -> Result<TimeZone> {
         Some(b'+' | b'-') => crate::timezone::parse_offset(name)
             .map(TimeZone::Fixed)
             .ok_or_else(|| SqlError::invalid_parameter(format!("numeric time zone \"{name}\" out of range"))),
-        _ => zone_in_session(ctx, name),
+        _ => zone_named(ctx, name),
     }
 }
 

@@ -67,7 +67,7 @@ mod uuid;
 mod zoned;
 
 pub(crate) use date_part::of_timetz;
-pub(crate) use datetime::{add_spans, check_finite_zone, divided, scaled_by, time_shift, zone_in_session};
+pub(crate) use datetime::{add_spans, check_finite_zone, divided, scaled_by, time_shift, zone_named};
 pub use earlier::before_version_6;
 pub(crate) use float::apply as float_op;
 pub use json::built_of_array;

@@ -9,7 +9,7 @@ use crate::context::EvalContext;
 use crate::datum::Datum;
 use crate::error::{Result, SqlError};
 use crate::format::{parse_timetz, write_timetz};
-use crate::func::{FunctionDef, Ty, def, of_timetz, zone_in_session};
+use crate::func::{FunctionDef, Ty, def, of_timetz, zone_named};
 use crate::state::SqlState;
 use crate::types::{TypeCategory, TypeInfo};
 
@@ -107,7 +107,7 @@ fn on_date(date: &Datum, time: &Datum) -> Result<Datum> {
 }
 
 fn named_zone(ctx: &EvalContext, a: &[Datum]) -> Result<Datum> {
-    let zone = zone_in_session(ctx, a[0].expect_str().unwrap_or_default())?;
+    let zone = zone_named(ctx, a[0].expect_str().unwrap_or_default())?;
     Ok(in_zone(&a[1], zone.offset_at(ctx.now())))
 }
 
