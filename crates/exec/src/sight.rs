@@ -151,7 +151,7 @@ impl Statement {
         self.keeps_sight_in_load() && !self.load_would_lock_input() && WRITE_ALONG.is_allowed()
     }
 
-    /// A load locks what it reads of tables with earlier writes, which no snapshot shows. At SERIALIZABLE it locks all
+    /// A load reads tables with earlier writes only at their leaders, and without fragments. At SERIALIZABLE it locks all
     /// that it reads, which is accepted for the scan of a single table.
     fn load_would_lock_input(&self) -> bool {
         let has_written = self.txn.written_bytes() > 0 || self.txn.is_large();

@@ -25,6 +25,7 @@
 //! Open [sights](sights) cut it too.
 
 mod files;
+pub(crate) mod reads;
 mod sights;
 
 use std::collections::BTreeMap;

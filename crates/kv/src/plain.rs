@@ -15,9 +15,10 @@ use meridian_kv_api::{
 };
 use meridian_shard::ReadSet;
 use meridian_tuning::shortcut;
-use meridian_types::{Key, Span, Timestamp};
+use meridian_types::{Gate, Key, Span, Timestamp};
 
 use crate::limits::CHUNK_BYTES;
+use crate::load::reads::OwnReader;
 use crate::read;
 use crate::site::Keys;
 use crate::snapshot::Snapshot;
@@ -30,15 +31,13 @@ shortcut! {
 
 pub(crate) const CHANGED: KvError = KvError::Retry { reason: RetryReason::Changed };
 
-impl TxnState {
-    /// True if a load must read these keys under locks. No snapshot shows the hidden writes that the sight includes. At
-    /// SERIALIZABLE it locks all reads, since a validation at the commit would lose much work. The reads of a SKIP
-    /// LOCKED query are never validated.
-    fn load_must_lock(&self, keys: Keys<'_>, locking: Locking) -> bool {
-        let is_validated =
-            matches!(self.view.mode(), Reads::Proved | Reads::Locked) && locking.wait != LockWait::SkipLocked;
-        self.load.is_begun() && (is_validated || self.load.may_show_hidden(keys, locking.sight))
-    }
+/// One attempt at a plain read.
+struct Plain<'a> {
+    keys: Keys<'a>,
+    locking: Locking,
+    at: Timestamp,
+    /// Set if the read may meet the transaction's hidden writes, to the first layer that it must not see.
+    below_layer: Option<u32>,
 }
 
 impl Txn {
@@ -48,14 +47,24 @@ impl Txn {
             || (locking.wait == LockWait::Wait && self.live().state.lock().view.leaves_locks())
     }
 
-    /// The snapshot for a plain read, with its timestamp; `None` if the read must lock.
-    fn plain(&self, keys: Keys<'_>, locking: Locking) -> Result<Option<(Timestamp, Snapshot)>, KvError> {
+    /// True if a load must read under locks. At SERIALIZABLE it locks all reads, since a validation at the commit would
+    /// lose much work. The reads of a SKIP LOCKED query are never validated. Older leaders show hidden writes only to
+    /// locking reads.
+    fn load_must_lock(&self, state: &TxnState, meets_hidden: bool, locking: Locking) -> bool {
+        let is_validated = matches!(state.view.mode(), Reads::Proved | Reads::Locked)
+            && locking.wait != LockWait::SkipLocked;
+        state.load.is_begun() && (is_validated || (meets_hidden && !self.core().is_open(Gate::Replication6)))
+    }
+
+    /// Chooses the snapshot for a plain read; `None` if the read must lock.
+    fn plain<'a>(&self, keys: Keys<'a>, locking: Locking) -> Result<Option<Plain<'a>>, KvError> {
         if locking.wait != LockWait::SkipLocked && !self.may_read_unlocked(keys) {
             return Ok(None);
         }
         let mut state = self.live().state.lock();
         state.check_open()?;
-        if state.load_must_lock(keys, locking) {
+        let below_layer = state.load.shown_below(keys, locking.sight);
+        if self.load_must_lock(&state, below_layer.is_some(), locking) {
             return Ok(None);
         }
         let latest = || Ok(self.core().now()?.latest());
@@ -65,15 +74,22 @@ impl Txn {
             LockWait::Wait | LockWait::NoWait if view.must_lock() => None,
             LockWait::Wait | LockWait::NoWait => view.snapshot(latest)?,
         };
-        Ok(at.map(|at| (at, Snapshot::new_at(self, at))))
+        Ok(at.map(|at| Plain { keys, locking, at, below_layer }))
     }
 
-    /// Adds `span` to the read set. Returns `false` if the read must be repeated: the snapshot has moved, or writes
-    /// in the span have left the buffer meanwhile.
-    fn note_read(&self, at: Timestamp, locking: Locking, span: Span) -> bool {
+    fn own_reader(&self, plain: &Plain<'_>) -> Option<OwnReader<'_>> {
+        plain.below_layer.map(|below_layer| OwnReader { txn: self, at: plain.at, below_layer })
+    }
+
+    /// Adds `spans` to the read set. Returns `false` if the read must be repeated: the snapshot has moved, or writes
+    /// that it shows have left the buffer meanwhile.
+    fn note_read(&self, plain: &Plain<'_>, spans: impl IntoIterator<Item = Span>) -> bool {
+        let Plain { keys, locking, at, below_layer } = *plain;
         let mut state = self.live().state.lock();
-        !state.load_must_lock(Keys::Span(&span), locking)
-            && (locking.wait == LockWait::SkipLocked || state.view.note(at, span))
+        state.load.shown_below(keys, locking.sight) == below_layer
+            && !self.load_must_lock(&state, below_layer.is_some(), locking)
+            && (locking.wait == LockWait::SkipLocked
+                || spans.into_iter().all(|span| state.view.note(at, span)))
     }
 
     /// Reads a key without a lock; `None` where the transaction has to lock.
@@ -82,9 +98,14 @@ impl Txn {
         key: &Key,
         locking: Locking,
     ) -> Result<Option<Option<Bytes>>, KvError> {
-        while let Some((at, snapshot)) = self.plain(Keys::Point(key), locking)? {
-            let value = self.series.get(&snapshot, key).await?;
-            if self.note_read(at, locking, Span::point(key)) {
+        while let Some(plain) = self.plain(Keys::Point(key), locking)? {
+            let value = match self.own_reader(&plain) {
+                Some(own) => {
+                    self.note(Box::pin(read::points(&own, std::slice::from_ref(key))).await)?.remove(0)
+                }
+                None => self.series.get(&Snapshot::new_at(self, plain.at), key).await?,
+            };
+            if self.note_read(&plain, [Span::point(key)]) {
                 return Ok(Some(value));
             }
         }
@@ -97,9 +118,12 @@ impl Txn {
         keys: &[Key],
         locking: Locking,
     ) -> Result<Option<Vec<Option<Bytes>>>, KvError> {
-        while let Some((at, snapshot)) = self.plain(Keys::Points(keys), locking)? {
-            let values = self.series.points(&snapshot, keys).await?;
-            if keys.iter().all(|key| self.note_read(at, locking, Span::point(key))) {
+        while let Some(plain) = self.plain(Keys::Points(keys), locking)? {
+            let values = match self.own_reader(&plain) {
+                Some(own) => self.note(Box::pin(read::points(&own, keys)).await)?,
+                None => self.series.points(&Snapshot::new_at(self, plain.at), keys).await?,
+            };
+            if self.note_read(&plain, keys.iter().map(Span::point)) {
                 return Ok(Some(values));
             }
         }
@@ -108,16 +132,19 @@ impl Txn {
 
     /// Like [`Txn::get_plainly`], for one page of a scan.
     pub(crate) async fn scan_plainly(&self, request: &ScanRequest) -> Result<Option<ScanPage>, KvError> {
-        while let Some((at, snapshot)) = self.plain(Keys::Span(&request.span), request.locking)? {
-            let page = self.series.page(&snapshot, request).await?;
-            if self.note_read(at, request.locking, page.covered(&request.span, request.reverse)) {
+        while let Some(plain) = self.plain(Keys::Span(&request.span), request.locking)? {
+            let page = match self.own_reader(&plain) {
+                Some(own) => self.note(Box::pin(read::page(&own, request)).await)?,
+                None => self.series.page(&Snapshot::new_at(self, plain.at), request).await?,
+            };
+            if self.note_read(&plain, [page.covered(&request.span, request.reverse)]) {
                 return Ok(Some(page));
             }
         }
         Ok(None)
     }
 
-    /// Runs a fragment on the snapshot. Declines if the span has buffered writes, which the fragment would not see.
+    /// Runs a fragment on the snapshot. Declines if the span has own writes, which the fragment would not see.
     pub(crate) async fn run_fragment_plainly(
         &self,
         request: ScanRequest,
@@ -128,9 +155,10 @@ impl Txn {
         if has_written || !self.reads_plainly(locking) {
             return None;
         }
-        let (at, snapshot) = self.plain(Keys::Span(&span), locking).ok()??;
-        let page = snapshot.run_fragment(request, fragment).await?;
-        self.note_read(at, locking, covered(&span, page.resume.as_ref(), reverse)).then_some(page)
+        let plain =
+            self.plain(Keys::Span(&span), locking).ok()?.filter(|plain| plain.below_layer.is_none())?;
+        let page = Snapshot::new_at(self, plain.at).run_fragment(request, fragment).await?;
+        self.note_read(&plain, [covered(&span, page.resume.as_ref(), reverse)]).then_some(page)
     }
 
     /// See [`KvTxn::share_snapshot`].
@@ -138,9 +166,12 @@ impl Txn {
         if spans.iter().any(|span| self.may_have_written(span)) {
             return None;
         }
-        let (at, snapshot) = self.plain(Keys::Spans(spans), Locking::PLAIN).ok()??;
-        snapshot.share_snapshot(spans).await?;
-        spans.iter().all(|span| self.note_read(at, Locking::PLAIN, span.clone())).then_some(at)
+        let plain = self
+            .plain(Keys::Spans(spans), Locking::PLAIN)
+            .ok()?
+            .filter(|plain| plain.below_layer.is_none())?;
+        Snapshot::new_at(self, plain.at).share_snapshot(spans).await?;
+        self.note_read(&plain, spans.iter().cloned()).then_some(plain.at)
     }
 
     /// Like [`Txn::get_plainly`], for the first pages of many spans.
@@ -149,12 +180,12 @@ impl Txn {
         request: &SpansRequest,
     ) -> Result<Option<Vec<ScanPage>>, KvError> {
         let SpansRequest { ref spans, reverse, locking, .. } = *request;
-        while let Some((at, snapshot)) = self.plain(Keys::Spans(spans), locking)? {
-            let pages = self.series.pages(&snapshot, request).await?;
-            if pages
-                .iter()
-                .zip(spans)
-                .all(|(page, span)| self.note_read(at, locking, page.covered(span, reverse)))
+        while let Some(plain) = self.plain(Keys::Spans(spans), locking)? {
+            let pages = match self.own_reader(&plain) {
+                Some(own) => self.note(Box::pin(read::pages(&own, request, Vec::new())).await)?,
+                None => self.series.pages(&Snapshot::new_at(self, plain.at), request).await?,
+            };
+            if self.note_read(&plain, pages.iter().zip(spans).map(|(page, span)| page.covered(span, reverse)))
             {
                 return Ok(Some(pages));
             }

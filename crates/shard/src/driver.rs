@@ -113,6 +113,8 @@ pub struct Serve {
     pub picked: Option<Box<crate::Picked>>,
     /// Which versions are hidden; `None` where none is.
     pub marks: Option<Arc<meridian_mvcc::Marks>>,
+    /// For a plain read of a load: the marks with its own ones shown.
+    pub own: Option<Arc<meridian_mvcc::Marks>>,
     /// For reads of changes and versions: the only keys that can have changed, if known, by position in `ops`.
     pub changed: Vec<(usize, Vec<Key>)>,
     /// For reads of versions without such keys: the only spans to scan, by position in `ops`.
@@ -137,7 +139,19 @@ impl Serve {
         marks: Option<Arc<meridian_mvcc::Marks>>,
     ) -> Self {
         let (overlay, picked, newest, changed) = (Vec::new(), None, Timestamp::ZERO, Vec::new());
-        Serve { id, ops, at, registration: None, overlay, newest, picked, marks, changed, parts: Vec::new() }
+        Serve {
+            id,
+            ops,
+            at,
+            registration: None,
+            overlay,
+            newest,
+            picked,
+            marks,
+            own: None,
+            changed,
+            parts: Vec::new(),
+        }
     }
 
     /// At most `parts` reads that can run side by side. [`Serve::join`] makes one answer of theirs.
@@ -154,6 +168,7 @@ impl Serve {
             parts: within(&self.parts, number * size, size),
             picked: self.picked.clone(),
             marks: self.marks.clone(),
+            own: self.own.clone(),
             ..*self
         };
         self.ops.chunks(size).enumerate().map(part).collect()

@@ -81,6 +81,7 @@ mod merge;
 mod message;
 mod outcomes;
 mod overlay;
+mod own_reads;
 mod participant;
 mod passing;
 mod past;

@@ -11,6 +11,7 @@
 //!   At(t)     follower  t                        closed >= t, and all of it applied that is at or below t; prepared
 //!                                                ones likewise
 //!   Past      any       t                        as At(t), with the floor or the closed timestamp at `safe`
+//!   Own       leader    t, and a load's writes   as At(t)
 //! ```
 //! **I-8** Reads at `t` see exactly the transactions with `s <= t`.
 //!
@@ -28,7 +29,9 @@ use crate::planted::Planted;
 use crate::replica::{Replica, Step};
 use crate::timestamp::FUTURE_MAX;
 use crate::unchanged::asks_for_changes;
-use crate::{ClosedTimestamp, Now, ReadMode, ReadOp, ReadResult, RequestId, Response, Serve, ShardError};
+use crate::{
+    ClosedTimestamp, Now, ReadMode, ReadOp, ReadResult, RequestId, Response, Serve, ShardError, TxnRef,
+};
 
 tunable! {
     /// Most closed timestamps that can wait for their slots. A further one replaces the last: a replica that lags this far
@@ -62,6 +65,8 @@ pub(crate) struct WaitingRead {
     pub(crate) at: At,
     /// The safe time that [`ReadMode::Past`] asks for.
     safe: Option<Timestamp>,
+    /// The load and the layer that [`ReadMode::Own`] names.
+    own: Option<(TxnRef, u32)>,
     pub(crate) deadline: Timestamp,
     /// Retry on a timer: the read waits for a condition that no input signals, such as a lease.
     pub(crate) polls: bool,
@@ -169,12 +174,16 @@ impl Replica {
     /// A read without locks.
     pub(crate) fn read(&mut self, id: RequestId, mode: ReadMode, ops: Vec<ReadOp>, cx: &mut Step<'_>) {
         let (at, safe, patience) = match mode {
-            ReadMode::At(at) => (At::Exactly(at), None, self.config.read_patience),
+            ReadMode::At(at) | ReadMode::Own { at, .. } => (At::Exactly(at), None, self.config.read_patience),
             ReadMode::Past { at, safe } => (At::Exactly(at), Some(safe.max(at)), self.config.read_patience),
             ReadMode::Strong => (At::Present(cx.now.latest()), None, self.config.stall_patience),
             ReadMode::Locking { .. } => unreachable!("a locking read is work for the lock table"),
         };
-        let read = WaitingRead { id, ops, at, safe, deadline: cx.now.mono + patience, polls: false };
+        let own = match mode {
+            ReadMode::Own { txn, below_layer, .. } => Some((txn, below_layer)),
+            _ => None,
+        };
+        let read = WaitingRead { id, ops, at, safe, own, deadline: cx.now.mono + patience, polls: false };
         if let Some(read) = self.try_read(read, cx) {
             if self.reads.len() >= self.config.waiters_max {
                 return cx.reply(read.id, Err(ShardError::Overloaded));
@@ -224,6 +233,10 @@ impl Replica {
                 return None;
             }
             Verdict::Serve(at) => {
+                if let Some(own) = read.own {
+                    self.serve_own(read.id, own, (read.ops, at), cx);
+                    return None;
+                }
                 let is_of_changes = |op: &ReadOp| {
                     matches!(op, ReadOp::Changed { .. } | ReadOp::Versions { .. } | ReadOp::Changes { .. })
                 };
@@ -242,7 +255,9 @@ impl Replica {
             Verdict::Fetch => {}
             Verdict::Poll => read.polls = true,
             Verdict::Wait => {
-                if let Some((at, overlay)) = self.read_concluded(&read.ops, read.at, cx.now) {
+                if read.own.is_none()
+                    && let Some((at, overlay)) = self.read_concluded(&read.ops, read.at, cx.now)
+                {
                     cx.out
                         .serve
                         .push(Serve { overlay, ..Serve::at(read.id, read.ops, at, self.marks_at(at)) });
@@ -263,7 +278,7 @@ impl Replica {
         let (at, safe) = match mode {
             ReadMode::At(at) => (at, at),
             ReadMode::Past { at, safe } => (at, safe.max(at)),
-            ReadMode::Strong | ReadMode::Locking { .. } => return false,
+            ReadMode::Strong | ReadMode::Locking { .. } | ReadMode::Own { .. } => return false,
         };
         let leads = self.leader.is_some() && self.paxos.leadership(now).is_some();
         let verdict = if leads {
@@ -372,6 +387,7 @@ impl Replica {
             newest,
             picked: picked.map(Box::new),
             marks: Some(marks),
+            own: None,
             changed: Vec::new(),
             parts: Vec::new(),
         });
@@ -434,6 +450,12 @@ pub fn serve(reader: &dyn Reader, serve: &Serve) -> Result<Response, StorageErro
         let kept = || KeptRows::new(reader, serve.at, serve.marks.as_deref(), hull.as_ref());
         let mut kept = serve.registration.is_none().then(kept).flatten().filter(|_| KEPT_PAGES.is_allowed());
         for (at, op) in serve.ops.iter().enumerate() {
+            if let Some(own) = &serve.own
+                && let Some(result) = crate::own_reads::read(reader, serve, own, op)?
+            {
+                results.push(result);
+                continue;
+            }
             if let Some(kept) = &mut kept
                 && let Some(result) = serve_kept(kept, serve, op)?
             {
@@ -569,7 +591,7 @@ fn serve_op(
     }
 }
 
-fn rest_after(span: &Span, last: &Key, reverse: bool) -> Option<Span> {
+pub(crate) fn rest_after(span: &Span, last: &Key, reverse: bool) -> Option<Span> {
     let rest = if reverse { span.ending_at(Some(last.clone())) } else { span.starting_at(last.next()) };
     (!rest.is_empty()).then_some(rest)
 }

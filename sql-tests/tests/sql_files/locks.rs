@@ -535,3 +535,22 @@ async fn a_write_with_a_join_locks_only_the_rows_that_it_changes() {
         writer.batch_execute("ROLLBACK").await.unwrap();
     }
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_load_reads_its_snapshot_without_locks() {
+    let (cluster, admin) = cluster("load-reads").await;
+    admin.batch_execute("ALTER TABLE t ADD filler text").await.unwrap();
+    let (load, _) = session(&cluster, 1).await;
+    let sum = async || -> i64 { load.query_one("SELECT sum(n) FROM t", &[]).await.unwrap().get(0) };
+    for (level, seen) in [("READ COMMITTED", 1), ("REPEATABLE READ", 0)] {
+        load.batch_execute(&format!("BEGIN ISOLATION LEVEL {level}")).await.unwrap();
+        let before = sum().await;
+        let rows = "INSERT INTO t SELECT g, 1, repeat('x', 4000) FROM generate_series(101, 5100) g";
+        load.batch_execute(rows).await.unwrap();
+        assert_eq!(sum().await, before + 5_000, "{level}");
+        admin.batch_execute("SELECT FROM t WHERE id = 1 FOR UPDATE NOWAIT").await.unwrap();
+        admin.batch_execute("UPDATE t SET n = n + 1 WHERE id = 1").await.unwrap();
+        assert_eq!(sum().await, before + 5_000 + seen, "{level}");
+        load.batch_execute("ROLLBACK").await.unwrap();
+    }
+}

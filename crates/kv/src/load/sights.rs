@@ -60,9 +60,16 @@ impl Load {
         }
     }
 
-    /// `true` if the sight may show a hidden write of these keys.
-    pub(crate) fn may_show_hidden(&self, keys: Keys<'_>, sight: Sight) -> bool {
-        overlaps(self.overtaken(sight).map_or(&self.spans, |sight| &sight.earlier), keys)
+    /// The first layer that the sight does not show. While the buffer is being sent, it still has all writes of the
+    /// layers on their way, so those are not shown either.
+    fn bound(&self, sight: Sight) -> u32 {
+        self.overtaken(sight).map_or(self.layer, |sight| sight.layer.min(self.layer))
+    }
+
+    /// The sight's [bound](Self::bound), if it may show a hidden write of these keys.
+    pub(crate) fn shown_below(&self, keys: Keys<'_>, sight: Sight) -> Option<u32> {
+        let spans = self.overtaken(sight).map_or(&self.spans, |sight| &sight.earlier);
+        (self.is_begun() && overlaps(spans, keys)).then(|| self.bound(sight))
     }
 }
 
@@ -79,13 +86,9 @@ impl TxnState {
 }
 
 impl Txn {
-    /// The first layer that a leader must hide from a read. While the buffer is being sent, it still has all writes of
-    /// the layers on their way, so those are hidden too.
+    /// The first layer that a leader must hide from a locking read.
     pub(crate) fn layer_bound(&self, sight: Sight) -> Option<u32> {
-        (sight != Sight::Latest).then(|| {
-            let load = &self.live().state.lock().load;
-            load.overtaken(sight).map_or(load.layer, |sight| sight.layer.min(load.layer))
-        })
+        (sight != Sight::Latest).then(|| self.live().state.lock().load.bound(sight))
     }
 
     /// Refuses a locking read whose bound matters, if a leader may ignore it.

@@ -404,7 +404,7 @@ impl State {
                         let now = clock.now().unwrap().latest();
                         (now, now, None)
                     }
-                    ReadMode::Past { at, .. } | ReadMode::At(at) => {
+                    ReadMode::Past { at, .. } | ReadMode::At(at) | ReadMode::Own { at, .. } => {
                         // Later commits come above it.
                         self.floor = self.floor.max(at);
                         (at, at, None)
@@ -628,7 +628,11 @@ impl State {
 
     /// The hidden writes that a read shows.
     fn shown_hidden(&self, g: GroupId, mode: ReadMode) -> BTreeMap<Key, Option<Bytes>> {
-        let ReadMode::Locking { txn, below_layer, .. } = mode else { return BTreeMap::new() };
+        let (txn, below_layer) = match mode {
+            ReadMode::Locking { txn, below_layer, .. } => (txn, below_layer),
+            ReadMode::Own { txn, below_layer, .. } => (txn, Some(below_layer)),
+            _ => return BTreeMap::new(),
+        };
         let layers = self.hidden.get(&(g, txn.id)).into_iter().flatten();
         let shown = layers.filter(|(layer, _)| below_layer.is_none_or(|end| **layer < end));
         shown.flat_map(|(_, writes)| writes).map(|write| (write.key.clone(), write.value.clone())).collect()
@@ -649,6 +653,7 @@ impl State {
                         format!("{}{} {mode} {wait:?}", self.name(txn.id), registered(txn.registration))
                     }
                     ReadMode::Strong => "strong".into(),
+                    ReadMode::Own { below_layer, .. } => format!("own below {below_layer}"),
                     ReadMode::At(at) => format!("at {}", at.as_nanos()),
                     ReadMode::Past { at, safe } => format!("at {} safe {}", at.as_nanos(), safe.as_nanos()),
                 };

@@ -106,6 +106,7 @@ fn requests() -> Vec<Request> {
     vec![
         read(ReadMode::Strong),
         read(ReadMode::At(ts(77))),
+        read(ReadMode::Own { txn: txn_ref(), at: ts(77), below_layer: 3 }),
         read(locking(LockMode::Shared, WaitPolicy::Wait)),
         read(locking(LockMode::Exclusive, WaitPolicy::Patient)),
         read(locking(LockMode::Exclusive, WaitPolicy::Sparing)),

@@ -59,6 +59,9 @@ pub enum ReadMode {
     /// Like `At`, but the replica's safe time must also reach `safe`. The read then sees the ingests and rewinds that
     /// were answered with a lesser timestamp. Needs `Gate::Standby`.
     Past { at: Timestamp, safe: Timestamp },
+    /// Like `At`, but at the leader, which also shows the transaction's hidden versions of the layers below
+    /// `below_layer`. A registration must still be valid. Needs `Gate::Replication6`.
+    Own { txn: TxnRef, at: Timestamp, below_layer: u32 },
 }
 
 impl ReadMode {

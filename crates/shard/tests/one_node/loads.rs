@@ -327,3 +327,42 @@ fn a_shard_splits_only_beyond_what_a_load_has() {
     assert_eq!(value(&shard.strong("f").0), Some("1"));
     assert_eq!(value(&shard.strong("g").0), Some("2"));
 }
+
+#[test]
+fn a_load_reads_its_writes_over_a_snapshot_and_locks_nothing() {
+    let mut shard = Shard::new();
+    let at = shard.commit(blind(1), ["a", "b", "c", "d"].map(|k| put(k, "old")).to_vec()).unwrap();
+    let delete = |k: &str| Write { key: key(k), value: None };
+    let txn = load(&mut shard, 10, vec![put("a", "own"), delete("b"), put("e", "own")]);
+    shard.call(hide(txn, 1, 1, vec![put("a", "later")])).unwrap();
+    let mode = ReadMode::Own { txn, at, below_layer: 1 };
+    let expected = ["a=own", "c=old", "d=old", "e=own"];
+    let rivals = [vec![put("z", "new")], vec![put("c", "new"), put("cc", "new"), delete("d")]];
+    for (age, writes) in (20..).zip(rivals) {
+        shard.commit(blind(age), writes).unwrap();
+        let mut read = |op: ReadOp| match shard.call(Request::Read { mode, ops: vec![op] }) {
+            Ok(Response::Read { mut results, .. }) => results.remove(0),
+            other => panic!("{other:?}"),
+        };
+        for (k, found) in [("a", Some("own")), ("b", None), ("cc", None), ("d", Some("old"))] {
+            assert_eq!(read(ReadOp::Get(key(k))), ReadResult::Value(found.map(Bytes::from)), "{k}");
+        }
+        for (reverse, limit_rows) in [(false, 1), (false, 2), (false, 9), (true, 1), (true, 2), (true, 9)] {
+            let (mut rest, mut found) = (Some(Span::new(key("a"), Some(key("zz")))), Vec::<String>::new());
+            while let Some(span) = rest {
+                let op = ReadOp::Scan { span, reverse, limit_rows, limit_bytes: 1 << 20 };
+                let ReadResult::Rows { rows, resume } = read(op) else { panic!("no rows") };
+                assert!(rows.len() <= limit_rows);
+                found.extend(rows.iter().map(|(k, v)| format!("{}={}", k.escape_ascii(), v.escape_ascii())));
+                rest = resume;
+            }
+            if reverse {
+                found.reverse();
+            }
+            assert_eq!(found, expected);
+        }
+    }
+    shard.call(Request::Rollback { id: txn.id }).unwrap();
+    let lost = shard.call(Request::Read { mode, ops: get("a") });
+    assert_eq!(lost, Err(aborted(AbortReason::LocksLost)));
+}

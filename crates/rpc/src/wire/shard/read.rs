@@ -56,7 +56,7 @@ fn wait_policy(l: &proto::read_mode::Locking) -> Result<WaitPolicy, WireError> {
 
 impl From<ReadMode> for proto::ReadMode {
     fn from(m: ReadMode) -> Self {
-        use proto::read_mode::{Kind as K, Locking, Past};
+        use proto::read_mode::{Kind as K, Locking, Own, Past};
         let kind = match m {
             ReadMode::Locking { txn, mode, wait, below_layer } => {
                 let (most, since) = match wait {
@@ -81,6 +81,9 @@ impl From<ReadMode> for proto::ReadMode {
             ReadMode::Strong => K::Strong(proto::Empty {}),
             ReadMode::At(at) => K::At(at.as_nanos()),
             ReadMode::Past { at, safe } => K::Past(Past { at: at.as_nanos(), safe: safe.as_nanos() }),
+            ReadMode::Own { txn, at, below_layer } => {
+                K::Own(Own { txn: Some(txn.into()), at: at.as_nanos(), below_layer })
+            }
         };
         proto::ReadMode { kind: Some(kind) }
     }
@@ -100,6 +103,9 @@ impl TryFrom<proto::ReadMode> for ReadMode {
             K::Strong(_) => ReadMode::Strong,
             K::At(at) => ReadMode::At(ts(at)),
             K::Past(p) => ReadMode::Past { at: ts(p.at), safe: ts(p.safe) },
+            K::Own(o) => {
+                ReadMode::Own { at: ts(o.at), below_layer: o.below_layer, txn: txn(o.txn, "read_mode.txn")? }
+            }
         })
     }
 }
