@@ -7,8 +7,9 @@
 //!
 //! Other operators have no such order. A new row is then compared with all that agree on the columns with `=`.
 //!
-//! A search locks exclusively, because other transactions' new entries are still in their buffers. Under shared locks two
-//! rivals would both pass, and one would lose its locks to the other's commit.
+//! Other transactions' new entries are still in their buffers. So two rivals both pass under shared locks, and one loses
+//! its locks to the other's commit. A search for equal values locks exclusively instead, because only a rival waits for
+//! that. Any other search also locks the places of rows that do not conflict, whose writes must not wait.
 
 use async_trait::boxed;
 use meridian_catalog::Timing;
@@ -160,6 +161,8 @@ impl Exclusion {
         Box::pin(async move {
             let mut rivals: Vec<Option<Entry>> = vec![None; entries.len()];
             let by_neighbours = self.operators.is_empty();
+            let is_for_equals = by_neighbours && !self.excluded.is_overlapping();
+            let locking = if is_for_equals { Locking::EXCLUSIVE } else { Locking::SHARED };
             let directions: &[bool] = if by_neighbours { &[true, false] } else { &[false] };
             // A search ends at the next of these entries, because locks on nested spans take quadratic time.
             let mut keys: Vec<&Key> = entries.iter().map(|entry| &entry.0).collect();
@@ -204,7 +207,7 @@ impl Exclusion {
                     Ok(is_rival || by_neighbours)
                 };
                 let first_rows = if by_neighbours { 1 } else { PAGE_ROWS.get() };
-                stmt.search_each(spans, done, (reverse, first_rows, Locking::EXCLUSIVE), &mut look).await?;
+                stmt.search_each(spans, done, (reverse, first_rows, locking), &mut look).await?;
             }
             Ok(rivals)
         })

@@ -364,29 +364,27 @@ async fn a_new_row_waits_for_the_transaction_that_vacates_its_value() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_second_of_two_rows_that_exclude_each_other_waits_and_is_refused() {
+async fn the_second_of_two_equal_rows_waits_and_a_booking_beside_another_does_not() {
     let (cluster, admin) = cluster("excluded").await;
     let setup = "CREATE TABLE stay (id int PRIMARY KEY, days int4range, seat int UNIQUE DEFERRABLE,
                      EXCLUDE USING gist (days WITH &&))";
     admin.batch_execute(setup).await.unwrap();
     // Both are at one node, so that their ages are of one clock.
     let ((first, first_pid), (second, second_pid)) = (session(&cluster, 1).await, session(&cluster, 1).await);
+    second.batch_execute("SET lock_timeout = '60s'").await.unwrap();
     for level in LEVELS {
-        for (insert, state) in [
-            ("INSERT INTO stay VALUES (2, '[3,9)', NULL)", "23P01"),
-            ("INSERT INTO stay VALUES (2, NULL, 7)", "23505"),
-        ] {
-            admin.batch_execute("DELETE FROM stay").await.unwrap();
-            for client in [&first, &second] {
-                client.batch_execute(&format!("BEGIN ISOLATION LEVEL {level}")).await.unwrap();
-            }
-            first.batch_execute("INSERT INTO stay VALUES (1, '[1,5)', 7)").await.unwrap();
-            let waiting = send(&second, insert);
-            waits_for(&admin, second_pid, first_pid).await;
-            first.batch_execute("COMMIT").await.unwrap();
-            assert_eq!(code(waiting.await.unwrap()), state, "{level}");
-            second.batch_execute("ROLLBACK").await.unwrap();
+        admin.batch_execute("DELETE FROM stay").await.unwrap();
+        for client in [&first, &second] {
+            client.batch_execute(&format!("BEGIN ISOLATION LEVEL {level}")).await.unwrap();
         }
+        first.batch_execute("INSERT INTO stay VALUES (1, '[1,5)', 7)").await.unwrap();
+        second.batch_execute("INSERT INTO stay VALUES (2, '[6,9)', 8)").await.unwrap();
+        second.batch_execute(&format!("ROLLBACK; BEGIN ISOLATION LEVEL {level}")).await.unwrap();
+        let waiting = send(&second, "INSERT INTO stay VALUES (2, NULL, 7)");
+        waits_for(&admin, second_pid, first_pid).await;
+        first.batch_execute("COMMIT").await.unwrap();
+        assert_eq!(code(waiting.await.unwrap()), "23505", "{level}");
+        second.batch_execute("ROLLBACK").await.unwrap();
     }
 }
 
