@@ -94,6 +94,10 @@ impl NodeAdmin for Nodes {
         self.check(node).map(|()| Vec::new())
     }
 
+    async fn waits_for(&self, node: NodeId) -> Result<Vec<(TxnId, TxnId)>, KvError> {
+        self.check(node).map(|()| Vec::new())
+    }
+
     async fn sessions(&self, node: NodeId) -> Result<Vec<SessionStatus>, KvError> {
         self.check(node).map(|()| Vec::new())
     }

@@ -4,9 +4,9 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use meridian_kv_api::{Kv, KvError, KvTxn, Locking, ReadWriteOptions};
+use meridian_kv_api::{Kv, KvError, KvTxn, Locking, ReadWriteOptions, Reads};
 use meridian_shard::ShardError;
-use meridian_types::Timestamp;
+use meridian_types::{ClusterVersion, Gate, Timestamp};
 
 use super::fake::*;
 use crate::Gateway;
@@ -146,4 +146,19 @@ async fn transactions_of_a_node_whose_clock_is_less_sure_are_not_younger() {
     sure.clock.advance(Duration::from_nanos(300));
     let second = begin(&other).id().unwrap();
     assert!(first.first_start < second.first_start, "{first} began first, {second} next");
+}
+
+/// A read that wounds is sent again, and the fake answers that one at once.
+#[tokio::test(start_paused = true)]
+async fn a_long_wait_of_a_session_wounds_nobody_and_that_of_a_job_does() {
+    for (has_session, reads) in [(true, Reads::Statement), (true, Reads::Proved), (false, Reads::Statement)] {
+        let (fake, gateway, _nodes, _admin) = super::admin::admin_of(3).await;
+        let known = ClusterVersion::default();
+        known.learn(Gate::Replication6.version()).unwrap();
+        gateway.set_version(Arc::new(known));
+        let txn = gateway.begin(ReadWriteOptions { reads, has_session, ..Default::default() });
+        fake.state.lock().waits.push("Read t");
+        let read = tokio::time::timeout(Duration::from_secs(600), txn.get(k("b"), Locking::EXCLUSIVE)).await;
+        assert_eq!(read.is_err(), has_session, "{reads:?}: {read:?}");
+    }
 }
