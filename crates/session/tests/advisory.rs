@@ -365,3 +365,19 @@ async fn a_release_that_is_cut_short_is_finished_by_the_node() {
     world.factory.services().locks.tend().await;
     assert_eq!(shown(&mut b).await.matches("ExclusiveLock").count(), 1);
 }
+
+#[tokio::test]
+async fn a_circle_through_partitioned_dml_is_broken() {
+    let world = World::new().await;
+    let (mut client, mut writer) = (world.session().await, world.session().await);
+    run(&mut client, "create table t (id int primary key, n int)").await;
+    run(&mut client, "insert into t values (1, 0)").await;
+    run(&mut client, "select pg_advisory_lock(1)").await;
+    run(&mut client, "set autocommit_dml_mode = 'partitioned_non_atomic'").await;
+    run(&mut writer, "begin; update t set n = 1 where id = 1").await;
+    let job = tokio::spawn(async move { run_block(&mut client, "update t set n = n + 2").await });
+    assert!(run_block(&mut writer, "select pg_advisory_xact_lock(1)").await.contains("40P01"));
+    run(&mut writer, "rollback").await;
+    let answer = job.await.unwrap();
+    assert!(!answer.contains("ERROR"), "{answer}");
+}
