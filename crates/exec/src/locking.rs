@@ -23,7 +23,10 @@ impl Statement {
     }
 
     /// Waits while another transaction has locked a table or a sequence, and makes later ones wait for this one.
-    pub(crate) async fn lock_for_writing(&self, object: ObjectId) -> Result<()> {
+    ///
+    /// # Errors
+    /// 55P03 after `lock_timeout`; a cancellation.
+    pub async fn lock_for_writing(&self, object: ObjectId) -> Result<()> {
         if object.is_temporary() || self.deferred.is_tentative() || self.session.try_lock_for_writing(object)
         {
             return Ok(());

@@ -157,6 +157,8 @@ pub enum SessionStatement {
         exclusive: bool,
         /// The mode is SHARE or above.
         awaits_writers: bool,
+        /// The mode is ROW EXCLUSIVE, which a write takes.
+        is_writer: bool,
         /// `NOWAIT`
         nowait: bool,
     },

@@ -552,3 +552,22 @@ async fn a_load_reads_its_snapshot_without_locks() {
         load.batch_execute("ROLLBACK").await.unwrap();
     }
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn share_conflicts_with_row_exclusive_and_with_a_cascade_that_finds_no_row() {
+    let (cluster, admin) = cluster("writers").await;
+    admin.batch_execute("CREATE TABLE child (t int REFERENCES t ON DELETE CASCADE)").await.unwrap();
+    let ((first, _), (second, _)) = (session(&cluster, 0).await, session(&cluster, 1).await);
+    second.batch_execute("SET lock_timeout = '200ms'").await.unwrap();
+    let share = "LOCK TABLE child IN SHARE MODE";
+    for write in ["LOCK TABLE child IN ROW EXCLUSIVE MODE", "DELETE FROM t WHERE id = 1"] {
+        for (held, wanted) in [(share, write), (write, share)] {
+            first.batch_execute(&format!("BEGIN; {held}")).await.unwrap();
+            let outcome = second.batch_execute(&format!("BEGIN; {wanted}")).await;
+            assert_eq!(code(outcome), "55P03", "{wanted} after {held}");
+            for client in [&first, &second] {
+                client.batch_execute("ROLLBACK").await.unwrap();
+            }
+        }
+    }
+}

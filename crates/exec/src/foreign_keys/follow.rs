@@ -100,6 +100,10 @@ impl KeyEvent {
             let referred = referred_to(stmt, &finder, Locking::SHARED, self.keys).await?;
             return if referred.is_empty() { Ok(()) } else { Err(unfinished_change(self.link.child())) };
         }
+        if self.writes() {
+            let child = self.link.child().id;
+            stmt.lock_for_writing(child.into()).await?;
+        }
         let deletes = (action, self.cause) == (KeyAction::Cascade, Cause::Removed);
         if self.writes()
             && let Some(declared) = moving::origin(&stmt.catalog, &self.link, action, deletes)

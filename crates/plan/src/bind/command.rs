@@ -63,7 +63,7 @@ impl Binder<'_> {
                 self.check_reindex(what, *alone)?;
                 statement
             }
-            Command::Lock { tables, exclusive, awaits_writers, nowait, enough, inherited } => {
+            Command::Lock { tables, exclusive, awaits_writers, is_writer, nowait, enough, inherited } => {
                 // Since PostgreSQL 16 a privilege that allows a mode also allows the weaker ones.
                 let enough = if self.postgres_version().is_18() { enough.and(*inherited) } else { *enough };
                 let enough = enough.and(meridian_catalog::Privileges::MAINTAIN);
@@ -90,6 +90,7 @@ impl Binder<'_> {
                     tables,
                     exclusive: *exclusive,
                     awaits_writers: *awaits_writers,
+                    is_writer: *is_writer,
                     nowait: *nowait,
                 }
             }

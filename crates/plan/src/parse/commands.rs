@@ -36,6 +36,7 @@ pub(crate) enum Command {
         tables: Vec<TableName>,
         exclusive: bool,
         awaits_writers: bool,
+        is_writer: bool,
         nowait: bool,
         enough: Privileges,
         inherited: Privileges,

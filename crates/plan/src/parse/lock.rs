@@ -18,7 +18,7 @@ pub(super) fn lock(c: &mut Cursor<'_>) -> Result<Command> {
             break;
         }
     }
-    let (mut exclusive, mut awaits_writers) = (true, true);
+    let (mut exclusive, mut awaits_writers, mut is_writer) = (true, true, false);
     let mut enough = Privileges::UPDATE.and(Privileges::DELETE).and(Privileges::TRUNCATE);
     let mut inherited = Privileges::NONE;
     if c.word("IN") {
@@ -33,6 +33,7 @@ pub(super) fn lock(c: &mut Cursor<'_>) -> Result<Command> {
         if let Some(words) = shared.iter().find(|w| c.words(w)) {
             exclusive = words.len() == 3;
             awaits_writers = matches!(words, ["SHARE"] | ["SHARE", "ROW", "EXCLUSIVE"]);
+            is_writer = matches!(words, ["ROW", "EXCLUSIVE"]);
             match words {
                 ["ACCESS", "SHARE"] => {
                     (enough, inherited) = (Privileges::SELECT, enough.and(Privileges::INSERT))
@@ -48,5 +49,5 @@ pub(super) fn lock(c: &mut Cursor<'_>) -> Result<Command> {
     }
     let nowait = c.word("NOWAIT");
     c.expect_end()?;
-    Ok(Command::Lock { tables, exclusive, awaits_writers, nowait, enough, inherited })
+    Ok(Command::Lock { tables, exclusive, awaits_writers, is_writer, nowait, enough, inherited })
 }

@@ -178,8 +178,8 @@ impl Session {
                 }
                 tag
             }
-            SessionStatement::LockTable { tables, exclusive, awaits_writers, nowait } => {
-                Box::pin(self.lock_tables(tables, *exclusive, *awaits_writers, *nowait)).await?
+            SessionStatement::LockTable { tables, exclusive, awaits_writers, is_writer, nowait } => {
+                Box::pin(self.lock_tables(tables, *exclusive, *awaits_writers, *is_writer, *nowait)).await?
             }
             SessionStatement::Maintenance { command, vacuum, analyze, tables, columns, indexes } => {
                 if *vacuum {

@@ -4,8 +4,9 @@ use std::sync::Arc;
 
 use meridian_catalog::{Impact, ObjectId, TableRef};
 use meridian_datum::SqlError;
-use meridian_exec::{Statement, lock_table, lock_table_start};
-use meridian_kv_api::{LockWait, Locking, ReadLock, ReadWriteOptions, Reads};
+use meridian_exec::{Statement, lock_table, lock_table_start, sql_error};
+use meridian_kv_api::{KvError, LockWait, Locking, ReadLock, ReadWriteOptions, Reads};
+use meridian_services::reliances::registry::Courtesy;
 use meridian_services::unattended::write_placeholder;
 
 use super::only_in_block;
@@ -17,6 +18,7 @@ impl Session {
         tables: &[TableRef],
         exclusive: bool,
         awaits_writers: bool,
+        is_writer: bool,
         nowait: bool,
     ) -> Result<&'static str, SqlError> {
         if !self.txn.is_block() {
@@ -29,6 +31,17 @@ impl Session {
         };
         let statement = self.statement(&Arc::new(write_placeholder()), Vec::new())?;
         meridian_introspection::check_dump_of_tables(tables, &*self.client.view)?;
+        if is_writer {
+            let ids: Vec<ObjectId> =
+                tables.iter().map(|table| ObjectId::from(table.id)).filter(|id| !id.is_temporary()).collect();
+            for id in ids {
+                if !nowait {
+                    statement.lock_for_writing(id).await?;
+                } else if self.client.view.write_locks.try_lock(id, Courtesy::Closures).is_err() {
+                    return Err(sql_error(KvError::LockNotAvailable));
+                }
+            }
+        }
         let holder = if awaits_writers { self.lock_holder()? } else { None };
         let (services, locker) = (self.ddl_services(), holder.as_ref().unwrap_or(&statement));
         let awaited = tables.iter().filter(|_| awaits_writers).map(|table| table.id).collect();
