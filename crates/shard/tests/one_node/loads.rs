@@ -337,7 +337,7 @@ fn a_load_reads_its_writes_over_a_snapshot_and_locks_nothing() {
     shard.call(hide(txn, 1, 1, vec![put("a", "later")])).unwrap();
     let mode = ReadMode::Own { txn, at, below_layer: 1 };
     let expected = ["a=own", "c=old", "d=old", "e=own"];
-    let rivals = [vec![put("z", "new")], vec![put("c", "new"), put("cc", "new"), delete("d")]];
+    let rivals = [vec![put("zzz", "new")], vec![put("c", "new"), put("cc", "new"), delete("d")]];
     for (age, writes) in (20..).zip(rivals) {
         shard.commit(blind(age), writes).unwrap();
         let mut read = |op: ReadOp| match shard.call(Request::Read { mode, ops: vec![op] }) {
@@ -364,5 +364,5 @@ fn a_load_reads_its_writes_over_a_snapshot_and_locks_nothing() {
     }
     shard.call(Request::Rollback { id: txn.id }).unwrap();
     let lost = shard.call(Request::Read { mode, ops: get("a") });
-    assert_eq!(lost, Err(aborted(AbortReason::LocksLost)));
+    assert_eq!(lost.err(), Some(aborted(AbortReason::LocksLost)));
 }
