@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use meridian_catalog::{CatalogSnapshot, ObjectId, Part, Piece, Sql, objects, quote_ident};
 
 /// Stands for a name that is not a part of the stored text.
-const NAME: char = '\u{1}';
+pub(super) const NAME: char = '\u{1}';
 
 /// The relations of a stored text that their names alone would not find.
 #[derive(Default)]
@@ -135,15 +135,15 @@ fn names_item(before: &str, behind: &str) -> bool {
 }
 
 /// The nesting of the queries of a text.
-struct Queries {
+pub(super) struct Queries {
     /// The number of the innermost query at each byte; `None` within quotes.
-    at: Vec<Option<usize>>,
+    pub(super) at: Vec<Option<usize>>,
     /// The query around each query.
     outer: Vec<Option<usize>>,
 }
 
 impl Queries {
-    fn of(text: &str) -> Self {
+    pub(super) fn of(text: &str) -> Self {
         let mut queries = Queries { at: vec![Some(0); text.len()], outer: vec![None] };
         for range in meridian_catalog::stored_oids::quoted(text) {
             // A quoted name begins at its quote.

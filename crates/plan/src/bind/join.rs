@@ -142,14 +142,16 @@ impl Binder<'_> {
     ) -> Result<(Vec<Expr>, FromScope)> {
         let mut pairs = Vec::with_capacity(names.len());
         let mut merged = Vec::with_capacity(names.len());
-        let sides: Vec<(String, String)> = names.iter().map(|(name, _)| self.using_names(name)).collect();
-        for ((on_left, on_right), (written, at)) in sides.iter().zip(names) {
+        let mut joined: Vec<&(ScopeColumn, usize)> = Vec::new();
+        for (written, at) in names {
+            let (on_left, on_right) = self.using_names(written);
             let origins = match Mark::of(written) {
                 Some(Mark::Merged(l, r)) => [l, r].map(|side| self.resolver.side_origin(side)),
                 _ => [None, None],
             };
-            let l = using_column(left, on_left, origins[0], "left").at(*at)?;
-            let r = using_column(right, on_right, origins[1], "right").at(*at)?;
+            let l = using_column(left, &on_left, origins[0], "left").at(*at)?;
+            let r = using_column(right, &on_right, origins[1], "right").at(*at)?;
+            joined.extend([l, r]);
             l.0.expr.collect_cols(&mut self.effects.accesses.read);
             r.0.expr.collect_cols(&mut self.effects.accesses.read);
             let domain = l.0.expr.as_column().and_then(|col| self.domain_of_column(col));
@@ -170,14 +172,15 @@ impl Binder<'_> {
             merged.push((ScopeColumn { name: l.0.name.clone(), expr, hidden: false, origin }, l.1));
         }
         let condition = self.equal_pairs(pairs, names.first().map_or(0, |n| n.1))?;
-        let is_merged = |place: usize, c: &ScopeColumn| {
-            sides
+        // In stored SQL another column may have got the name since, and stays.
+        let is_merged = |column: &(ScopeColumn, usize)| {
+            joined
                 .iter()
-                .any(|(l, r)| if place < left.columns.len() { **l == *c.name } else { **r == *c.name })
+                .any(|own| std::ptr::eq(*own, column) || column.0.hidden && column.0.name == own.0.name)
         };
         let mut scope = left.clone().join(right.clone())?;
-        let all = scope.columns.drain(..).enumerate();
-        let rest: Vec<_> = all.filter(|(at, (c, _))| !is_merged(*at, c)).map(|(_, column)| column).collect();
+        let all = left.columns.iter().chain(&right.columns).zip(scope.columns.drain(..));
+        let rest: Vec<_> = all.filter(|&(own, _)| !is_merged(own)).map(|(_, column)| column).collect();
         scope.columns = merged;
         scope.columns.extend(rest);
         Ok((conjuncts(condition), scope))
@@ -211,9 +214,14 @@ fn using_column<'s>(
     side: &str,
 ) -> Result<&'s (ScopeColumn, usize)> {
     let named = scope.columns.iter().filter(|(c, _)| *c.name == *name && !c.hidden);
-    let has_origin = named.clone().any(|(c, _)| Some(c.origin) == origin);
+    // A column that an inner USING has merged may have another origin, but is still listed under its left table.
+    let rank = |(c, table): &(ScopeColumn, usize)| {
+        let is_meant = |c: &ScopeColumn| Some(c.origin) == origin;
+        (is_meant(c), scope.tables[*table].columns.iter().any(is_meant))
+    };
+    let best = named.clone().map(rank).max();
     let mut found = None;
-    for c in named.filter(|(c, _)| !has_origin || Some(c.origin) == origin) {
+    for c in named.filter(|&column| Some(rank(column)) == best) {
         if found.is_some() {
             let message = format!("common column name \"{name}\" appears more than once in {side} table");
             return Err(SqlError::new(SqlState::AMBIGUOUS_COLUMN, message));
