@@ -33,7 +33,9 @@ enum Check<'a> {
 
 fn clause(ctx: Context<'_>, condition: &str) -> String {
     let condition = shown_text(condition, ctx.scope.snapshot, ctx.scope.session);
-    check_def(&condition, true, None).split_off("CHECK ".len())
+    let clause = check_def(&condition, true, None).split_off("CHECK ".len());
+    // Since PostgreSQL 17 the view leaves out the parentheses of CHECK itself.
+    if ctx.scope.session.postgres_version().is_18() { clause[1..clause.len() - 1].to_owned() } else { clause }
 }
 
 fn shown(ctx: Context<'_>) -> Vec<Shown<'_>> {

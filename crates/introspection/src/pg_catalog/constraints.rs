@@ -179,7 +179,10 @@ pub(super) fn pg_constraint(ctx: Context<'_>, table: &VirtualTable) -> Rows {
         if ids.is_empty() {
             return Datum::Null;
         }
-        ints(DataType::Int2, ids.iter().map(|c| i64::from(of.attnum(*c))))
+        // An expression of an exclusion constraint has no number.
+        let number =
+            |c: &ColumnId| if of.expressions().any(|e| e.id == *c) { 0 } else { i64::from(of.attnum(*c)) };
+        ints(DataType::Int2, ids.iter().map(number))
     };
     for (t, schema) in ctx.tables() {
         for c in of(ctx.scope.snapshot, t) {
