@@ -20,6 +20,22 @@ step 0 check "${given[@]}"
 says 'the membership of the built-in role pg_monitor in role helpdesk'
 sql "$shop" -c 'REVOKE helpdesk FROM pg_monitor'
 says 'stays behind: index public.by_body has a key of more than'
+# Changes of the system's objects count, unless they grant what everyone has.
+sql "$old" -c 'CREATE DATABASE tuned'
+tuned="$old dbname=tuned"
+sql "$tuned" -c 'GRANT USAGE ON SCHEMA information_schema TO reader' \
+    -c 'GRANT SELECT ON information_schema.tables, pg_class TO reader'
+step 0 check "${given[@]}" --from "$tuned"
+expect 0 "$(grep -c -e 'no dump has' -e "the system's" said || true)"
+sql "$tuned" <<'SQL'
+REVOKE SELECT ON information_schema.tables FROM PUBLIC; GRANT SELECT ON pg_shadow TO reader;
+ALTER VIEW pg_user OWNER TO reader; ALTER TEXT SEARCH CONFIGURATION danish RENAME TO dansk;
+CREATE OR REPLACE VIEW information_schema.enabled_roles AS SELECT 'all'::information_schema.sql_identifier AS role_name;
+SQL
+step 0 check "${given[@]}" --from "$tuned"
+says 'privileges of schema information_schema' "the grants on the system's pg_shadow" 'built-in type pg_user' \
+    'built-in text search configuration dansk' 'on view information_schema.enabled_roles'
+sql "$old" -c 'DROP DATABASE tuned WITH (FORCE)'
 step 0 start "${given[@]}"
 is_true "$copy" "SELECT pg_has_role('app', 'old_chief', 'MEMBER') AND NOT pg_has_role('app', 'chief', 'MEMBER')"
 expect 0 "$(sql "$copy user=app" -c 'SELECT count(*) FROM item')"

@@ -75,6 +75,17 @@ pub(crate) async fn list(server: &mut Server) -> Result<BTreeSet<String>> {
     Ok(objects)
 }
 
+/// The system's tables on which a role has more than initdb gave it. The target answers such a GRANT with a mere warning.
+const OPENED_SYSTEM_TABLES: &str = "SELECT DISTINCT c.relname
+    FROM pg_class c, LATERAL (
+        SELECT 0, c.relacl UNION ALL SELECT attnum, attacl FROM pg_attribute WHERE attrelid = c.oid) l (part, list),
+        aclexplode(list) given
+    WHERE c.relnamespace = 'pg_catalog'::regnamespace AND given.grantee <> c.relowner AND NOT EXISTS (
+        SELECT FROM pg_init_privs, aclexplode(initprivs) usual
+        WHERE classoid = c.tableoid AND objoid = c.oid AND objsubid IN (0, part)
+          AND usual.grantee IN (0, given.grantee) AND usual.privilege_type = given.privilege_type)
+    ORDER BY 1";
+
 /// Finds the source's objects that the target can't have.
 pub(crate) async fn check(sides: &mut Sides, findings: &mut Findings) -> Result<()> {
     let Sides { source, target, .. } = sides;
@@ -97,6 +108,9 @@ pub(crate) async fn check(sides: &mut Sides, findings: &mut Findings) -> Result<
     let configured = "SELECT DISTINCT t::regclass::text FROM pg_extension, unnest(extconfig) t ORDER BY 1";
     for table in source.column(configured).await? {
         findings.omission(format!("the rows of {table} belong to an extension, and are not copied"));
+    }
+    for table in source.column(OPENED_SYSTEM_TABLES).await? {
+        findings.omission(format!("the grants on the system's {table} are not supported"));
     }
     if source.is_true("EXISTS (SELECT FROM pg_namespace WHERE nspname = 'meridian')").await? {
         findings.obstacle("the name of schema meridian is reserved: rename it on the source".to_owned());

@@ -18,15 +18,19 @@ const CATALOGS: [Catalog; 6] = [
     ("pg_class", "relnamespace", "o.relkind NOT IN ('i', 'I')"),
 ];
 
-/// The system tables whose rows only a change of a definition replaces, each with a condition that excepts those whose
-/// privileges were changed. A dump has the privileges. The functions of `information_schema` are newer than its own row.
-const DEFINITIONS: [(&str, &str); 4] = [
+/// The system tables whose rows only a change of a definition, a name or an owner replaces. A condition excepts the rows
+/// whose privileges were changed, which a dump has, and those that change with another object. A table's or a view's new
+/// name or owner shows in its row type.
+const DEFINITIONS: [(&str, &str); 7] = [
     (
         "pg_proc",
         "o.proacl IS NOT DISTINCT FROM (SELECT initprivs FROM pg_init_privs
-                                        WHERE classoid = o.tableoid AND objoid = o.oid)
-         AND o.pronamespace IS DISTINCT FROM to_regnamespace('information_schema')",
+                                        WHERE classoid = o.tableoid AND objoid = o.oid)",
     ),
+    ("pg_type", "o.typacl IS NULL AND o.typcategory <> 'A'"),
+    // A script of PostgreSQL's minor releases replaces these two views.
+    ("pg_rewrite", "o.ev_class::regclass::text NOT IN ('pg_stats_ext', 'pg_stats_ext_exprs')"),
+    ("pg_ts_config", "true"),
     ("pg_operator", "true"),
     ("pg_cast", "true"),
     ("pg_ts_dict", "true"),
@@ -37,8 +41,19 @@ const MAPPED_TOKEN_TYPES: u32 = 19;
 
 /// True for a row `o` that is newer than initdb, which creates these two after its other objects.
 const IS_CHANGED: &str = "o.xmin::text::bigint > (SELECT min(xmin::text::bigint) FROM (
-    SELECT xmin FROM pg_namespace WHERE nspname = 'information_schema'
-    UNION ALL SELECT xmin FROM pg_language WHERE lanname = 'plpgsql') last)";
+    SELECT xmin FROM pg_language WHERE lanname = 'plpgsql'
+    UNION ALL SELECT xmin FROM pg_database WHERE datname = 'template0') last)";
+
+/// initdb gives everyone one privilege on an object of `information_schema`, or leaves its list NULL. A grant of what
+/// everyone has changes nothing.
+const STANDARD_PRIVILEGES: &str = "SELECT DISTINCT 'the changed privileges of schema information_schema and its objects'
+    FROM pg_namespace n, LATERAL (
+        SELECT nspacl, nspowner, 'USAGE'
+        UNION ALL SELECT relacl, relowner, 'SELECT' FROM pg_class WHERE relnamespace = n.oid
+        UNION ALL SELECT proacl, proowner, 'EXECUTE' FROM pg_proc WHERE pronamespace = n.oid) o (list, owner, usual)
+    WHERE nspname = 'information_schema' AND list IS NOT NULL
+      AND (NOT EXISTS (SELECT FROM aclexplode(list) WHERE grantee = 0 AND privilege_type = usual)
+           OR EXISTS (SELECT FROM aclexplode(list) WHERE grantee <> owner AND privilege_type <> usual))";
 
 /// Each member `d` of an extension `e`.
 const MEMBERS: &str = "pg_depend d JOIN pg_extension e
@@ -46,6 +61,7 @@ const MEMBERS: &str = "pg_depend d JOIN pg_extension e
 
 fn queries(major: u32) -> Vec<String> {
     let mut queries = vec![
+        STANDARD_PRIVILEGES.to_owned(),
         format!(
             "SELECT format('the changes of the built-in text search configuration %I', c.cfgname)
              FROM pg_ts_config c LEFT JOIN pg_ts_config_map o ON o.mapcfg = c.oid WHERE c.oid < {FIRST_USER_OID}
