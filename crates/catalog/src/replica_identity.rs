@@ -24,17 +24,7 @@ impl TableDesc {
     /// What subscribers know a row by.
     pub fn replica_identity(&self) -> ReplicaIdentity<'_> {
         let chosen = |i: &&IndexDesc| self.notes.hints.contains_key(&(Part::Index(i.id), Hint::Identity));
-        // Where rows lie by region, the primary index has a column that is not sent. Without a primary key that is all it has.
-        let key = self
-            .key_index()
-            .or_else(|| {
-                self.indexes.iter().find(|index| {
-                    index.state == crate::IndexState::Public
-                        && self.is_primary_key(index)
-                        && index.timing() == crate::Timing::Immediate
-                })
-            })
-            .map_or(ReplicaIdentity::Nothing, ReplicaIdentity::Index);
+        let key = self.immediate_key().map_or(ReplicaIdentity::Nothing, ReplicaIdentity::Index);
         if let Some(index) = self.all_indexes().find(chosen) {
             return if index.id == self.primary.id { key } else { ReplicaIdentity::Index(index) };
         }
@@ -172,5 +162,17 @@ impl CatalogSnapshot {
             false => "To enable updating the table, set REPLICA IDENTITY using ALTER TABLE.",
         };
         Err(SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message).with_hint(hint))
+    }
+
+    /// The primary key, unless it is deferrable: such a key does not tell rows apart within a transaction.
+    pub fn immediate_key(&self) -> Option<&IndexDesc> {
+        // Where rows lie by region, the primary index has a column that is not sent. Without a primary key that is all it has.
+        self.key_index().or_else(|| {
+            self.indexes.iter().find(|index| {
+                index.state == crate::IndexState::Public
+                    && self.is_primary_key(index)
+                    && index.timing() == crate::Timing::Immediate
+            })
+        })
     }
 }

@@ -18,7 +18,7 @@ pub struct ColumnDetails {
     pub position: i32,
     /// It accepts NULL.
     pub is_optional: bool,
-    /// It is part of the primary key.
+    /// It is part of a primary key that is not deferrable.
     pub is_primary: bool,
     /// The default, as `pg_get_expr` gives it.
     pub default: Option<String>,

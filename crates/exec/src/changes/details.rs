@@ -68,7 +68,7 @@ pub(super) fn add(
         path: "public",
         version: PostgresVersion::V15,
     };
-    let key = table.key_index().or_else(|| table.indexes.iter().find(|index| table.is_primary_key(index)));
+    let key = table.immediate_key();
     let details = |column: &ColumnDesc| {
         let beneath = if let DataType::User(user) = &column.ty { user.base() } else { None };
         Details {
