@@ -12,11 +12,12 @@ from feature import Feature
 from world import World
 
 PAGE_BYTES = 8192
+COLUMNS = "tenant, id, v, md5(body)"
 Pieces = Callable[[World, Database, str], Counter[str]]
 
 
 def rows(db: Database, table: str, condition: str = "true") -> Counter[str]:
-    return Counter(str(row) for row in db.execute(f"SELECT tenant, id, v, md5(body) FROM {table} WHERE {condition}"))
+    return Counter(str(row) for row in db.execute(f"SELECT {COLUMNS} FROM {table} WHERE {condition}"))
 
 
 def by_shards(world: World, db: Database, table: str) -> Counter[str]:
@@ -45,6 +46,15 @@ def by_pages(_world: World, db: Database, table: str) -> Counter[str]:
     return sum((rows(db, table, f"ctid >= '({a},0)' AND ctid < '({b},0)'") for a, b in ranges), Counter())
 
 
+def by_resuming(world: World, db: Database, table: str) -> Counter[str]:
+    """The copy is interrupted, and goes on behind the `ctid` of the last row that it has."""
+    query = f"SELECT ctid::text, {COLUMNS} FROM {table} WHERE ctid > %s::tid"
+    copied = db.execute(query, ["(0,0)"]).fetchall()
+    if copied := copied[: world.random.randint(1, len(copied) + 1)]:
+        copied += db.execute(query, [copied[-1][0]]).fetchall()
+    return Counter(str(row[1:]) for row in copied)
+
+
 def read_in(pieces: Pieces, world: World) -> None:
     table = world.random.choice(["orders", "notes"])
 
@@ -55,7 +65,7 @@ def read_in(pieces: Pieces, world: World) -> None:
             expect_equal(pieces.__name__, {table: whole}, {table: pieces(world, db, table)})
         except psycopg.Error as error:
             # Keys that do not fit into pages may be refused.
-            if pieces is not by_pages or sqlstate(error) != UNSUPPORTED:
+            if pieces not in (by_pages, by_resuming) or sqlstate(error) != UNSUPPORTED:
                 raise
 
     for _ in range(5):
@@ -65,5 +75,5 @@ def read_in(pieces: Pieces, world: World) -> None:
 FEATURE = Feature(
     # A rival may drop the table, and a short `gc.ttl` the snapshot. The pages of the last release hide rows.
     excludes=["rival", "collect", "upgrade"],
-    changes=[partial(read_in, pieces) for pieces in (by_shards, by_tenants, by_pages)],
+    changes=[partial(read_in, pieces) for pieces in (by_shards, by_tenants, by_pages, by_resuming)],
 )
