@@ -366,3 +366,65 @@ fn a_load_reads_its_writes_over_a_snapshot_and_locks_nothing() {
     let lost = shard.call(Request::Read { mode, ops: get("a") });
     assert_eq!(lost.err(), Some(aborted(AbortReason::LocksLost)));
 }
+
+/// Each row has its own history: five writers in turn leave it alone, write it or delete it, by the digits of its number.
+#[test]
+fn a_load_reads_every_history_of_a_row_as_its_snapshot_and_layers_have_it() {
+    let numbers = || 0..3_u32.pow(5);
+    let row = |n: u32| key(&format!("k{n:03}"));
+    let change = |n: u32, writer: u32| match n / 3_u32.pow(writer) % 3 {
+        0 => None,
+        1 => Some(Some(Bytes::from(format!("by {writer}")))),
+        _ => Some(None),
+    };
+    let writes = |writer: u32| -> Vec<Write> {
+        numbers().filter_map(|n| Some(Write { key: row(n), value: change(n, writer)? })).collect()
+    };
+    let mut shard = Shard::new();
+    shard.commit(blind(1), writes(0)).unwrap();
+    // The rival's versions lie below the snapshot, and are shown above it.
+    let rival = load(&mut shard, 2, writes(1));
+    let at = shard.commit(blind(3), vec![put("z", "snapshot")]).unwrap();
+    shard.commit(rival, vec![]).unwrap();
+    let own = load(&mut shard, 10, writes(2));
+    shard.call(hide(own, 1, 1, writes(3))).unwrap();
+    shard.call(Request::Withdraw { txn: own, layers: 1..2 }).unwrap();
+    shard.call(hide(own, 2, 2, writes(4))).unwrap();
+    load(&mut shard, 20, vec![put("k000", "open"), put("k001", "open")]);
+
+    let seen: [&[u32]; 4] = [&[0], &[0, 2], &[0, 2], &[0, 2, 4]];
+    for (below_layer, writers) in (0..).zip(seen) {
+        let expected = |n: u32| writers.iter().rev().find_map(|writer| change(n, *writer)).flatten();
+        let mut read = |ops: Vec<ReadOp>| {
+            let id = shard.ask(Request::Read { mode: ReadMode::Own { txn: own, at, below_layer }, ops });
+            match shard.answer(id) {
+                Ok(Response::Read { results, .. }) => results,
+                other => panic!("{other:?}"),
+            }
+        };
+        let values: Vec<ReadResult> = numbers().map(|n| ReadResult::Value(expected(n))).collect();
+        assert_eq!(read(numbers().map(|n| ReadOp::Get(row(n))).collect()), values, "below {below_layer}");
+
+        let all: Vec<(Key, Bytes)> = numbers().filter_map(|n| Some((row(n), expected(n)?))).collect();
+        for (limit_rows, limit_bytes) in [(1, 1 << 20), (7, 1 << 20), (999, 20), (999, 1 << 20)] {
+            for reverse in [false, true] {
+                let mut rest = Some(Span::new(key("k"), Some(key("l"))));
+                let mut found: Vec<(Key, Bytes)> = Vec::new();
+                while let Some(span) = rest {
+                    let page = read(vec![ReadOp::Scan { span, reverse, limit_rows, limit_bytes }]).remove(0);
+                    let ReadResult::Rows { rows, resume } = page else { panic!("no rows") };
+                    assert!(rows.len() <= limit_rows);
+                    found.extend(rows.iter().map(|(k, v)| (Key::copy_from(k), Bytes::copy_from_slice(v))));
+                    rest = resume;
+                }
+                if reverse {
+                    found.reverse();
+                }
+                assert_eq!(
+                    found, all,
+                    "below {below_layer}: {limit_rows} rows, {limit_bytes} bytes, {reverse}"
+                );
+            }
+        }
+    }
+}
