@@ -10,7 +10,7 @@ use super::registry::Ty::{
     Bool, Bytea, Float8, Int4, Interval, Jsonb, Numeric, Text, TextArray, TimestampTz,
 };
 use super::registry::{FunctionDef, Ty, def};
-use super::{array, bucket, encode, float, identifier, jsonb, string};
+use super::{array, bucket, encode, float, identifier, json_access, jsonb, string};
 use crate::calendar::{check_timestamp, is_infinite};
 use crate::cast::{CastContext, cast};
 use crate::collation::initcap_of_runs;
@@ -25,7 +25,8 @@ use crate::xml::{Numbers, X, exists, is_earlier_document, xpath};
 /// The earlier form of a function, if it has one.
 pub fn before_version_6(function: &FunctionDef) -> Option<&'static FunctionDef> {
     let plain = crate::plain::EARLIER.iter().copied().flatten();
-    let mut all = EARLIER.iter().chain(jsonb::EARLIER_PATH_FUNCTIONS).chain(array::EARLIER).chain(plain);
+    let json = jsonb::EARLIER_PATH_FUNCTIONS.iter().chain(json_access::EARLIER);
+    let mut all = EARLIER.iter().chain(json).chain(array::EARLIER).chain(plain);
     all.find(|earlier| earlier.name == function.name && earlier.args == function.args)
 }
 

@@ -155,6 +155,24 @@ fn follow<'a, D: Document<'a>>(mut document: D, path: &[Datum]) -> Result<Option
     Ok(Some(document))
 }
 
+/// The same in a `json`, which may repeat a key. A path enters each such member, and the last value that it reaches
+/// counts.
+fn follow_written<'a>(document: Written<'a>, path: &[Datum]) -> Result<Option<Written<'a>>> {
+    let mut reached = vec![document];
+    for step in path {
+        let Some(step) = step.expect_str() else { return Ok(None) };
+        for part in std::mem::take(&mut reached) {
+            if part.kind() == Kind::Object {
+                let members = Document::members(part)?.into_iter();
+                reached.extend(members.filter(|(key, _)| key == step).map(|(_, value)| value));
+            } else {
+                reached.extend(position_of(step).and_then(|at| element(part, i64::from(at))));
+            }
+        }
+    }
+    Ok(reached.pop())
+}
+
 fn path(a: &Datum) -> &[Datum] {
     a.expect_array().map_or(&[], |a| a.elements())
 }
@@ -296,8 +314,8 @@ pub(super) const OPERATORS: &[FunctionDef] = &[
     def("->", &[Json, Int4], Json, |_, a| value::<Written<'_>>(numbered(a))),
     def("->>", &[Json, Text], Text, |_, a| text::<Written<'_>>(member(a)?)),
     def("->>", &[Json, Int4], Text, |_, a| text::<Written<'_>>(numbered(a))),
-    def("#>", &[Json, TextArray], Json, |_, a| value(follow(Written::of(&a[0]), path(&a[1]))?)),
-    def("#>>", &[Json, TextArray], Text, |_, a| text(follow(Written::of(&a[0]), path(&a[1]))?)),
+    def("#>", &[Json, TextArray], Json, |_, a| value(follow_written(Written::of(&a[0]), path(&a[1]))?)),
+    def("#>>", &[Json, TextArray], Text, |_, a| text(follow_written(Written::of(&a[0]), path(&a[1]))?)),
     def("->", &[Jsonb, Text], Jsonb, |_, a| value::<Node<'_>>(member(a)?)),
     def("->", &[Jsonb, Int4], Jsonb, |_, a| value(numbered_part(a))),
     def("->>", &[Jsonb, Text], Text, |_, a| text::<Node<'_>>(member(a)?)).kernel(Kernel::JsonText),
@@ -308,10 +326,12 @@ pub(super) const OPERATORS: &[FunctionDef] = &[
 ];
 
 pub(super) const FUNCTIONS: &[FunctionDef] = &[
-    def("json_extract_path", &[Json, Text], Json, |_, a| value(follow(Written::of(&a[0]), &a[1..])?))
+    def("json_extract_path", &[Json, Text], Json, |_, a| value(follow_written(Written::of(&a[0]), &a[1..])?))
         .variadic(),
-    def("json_extract_path_text", &[Json, Text], Text, |_, a| text(follow(Written::of(&a[0]), &a[1..])?))
-        .variadic(),
+    def("json_extract_path_text", &[Json, Text], Text, |_, a| {
+        text(follow_written(Written::of(&a[0]), &a[1..])?)
+    })
+    .variadic(),
     def("json_array_length", &[Json], Int4, |_, a| array_length(Written::of(&a[0]))),
     def("json_typeof", &[Json], Text, |_, a| Ok(Datum::from(Written::kind(Document::of(&a[0])).name()))),
     def("json_strip_nulls", &[Json], Json, json_strip_nulls),
@@ -324,4 +344,14 @@ pub(super) const FUNCTIONS: &[FunctionDef] = &[
     def("jsonb_typeof", &[Jsonb], Text, |_, a| Ok(Datum::from(Node::kind(Document::of(&a[0])).name()))),
     def("jsonb_strip_nulls", &[Jsonb], Jsonb, jsonb_strip_nulls),
     def("jsonb_strip_nulls", &[Jsonb, Bool], Jsonb, jsonb_strip_nulls),
+];
+
+/// For [`super::before_version_6`]: a path enters only the last of equal keys.
+pub(super) static EARLIER: &[FunctionDef] = &[
+    def("#>", &[Json, TextArray], Json, |_, a| value(follow(Written::of(&a[0]), path(&a[1]))?)),
+    def("#>>", &[Json, TextArray], Text, |_, a| text(follow(Written::of(&a[0]), path(&a[1]))?)),
+    def("json_extract_path", &[Json, Text], Json, |_, a| value(follow(Written::of(&a[0]), &a[1..])?))
+        .variadic(),
+    def("json_extract_path_text", &[Json, Text], Text, |_, a| text(follow(Written::of(&a[0]), &a[1..])?))
+        .variadic(),
 ];
