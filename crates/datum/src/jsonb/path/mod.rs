@@ -70,7 +70,8 @@ impl Path {
         Ok(path)
     }
 
-    /// The path as nodes of version 5 run it. They differ in `exists`, `starts with` and `.**{last}`.
+    /// The path as nodes of version 5 run it. They differ in `exists`, `starts with`, `.**{last}`, `.timestamp(n)`
+    /// and steps behind a sign.
     pub(crate) fn before_version_6(&self) -> Path {
         Path { is_earlier: true, ..self.clone() }
     }

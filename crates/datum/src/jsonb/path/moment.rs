@@ -86,6 +86,7 @@ impl Moment {
         precision: Option<&Decimal>,
         session: Option<&EvalContext>,
         caller: Option<&EvalContext>,
+        is_earlier: bool,
     ) -> Result<Moment> {
         use MomentType as T;
         let method = to.method();
@@ -121,7 +122,11 @@ impl Moment {
             _ => own,
         };
         let unit = 10i64.pow(6 - digits.min(6) as u32);
-        let time = (zoned.time.unwrap_or(0) + unit / 2) / unit * unit;
+        // As in a cast, half a unit of a timestamp is rounded away from the year 2000.
+        let is_before = matches!(to, T::Timestamp | T::TimestampTz)
+            && zoned.local() < i128::from(zoned.zone.unwrap_or(0));
+        let half = (unit - i64::from(is_before && !is_earlier)) / 2;
+        let time = (zoned.time.unwrap_or(0) + half) / unit * unit;
         let day = zoned.day.filter(|_| !matches!(to, T::Time | T::TimeTz));
         if let Some(day) = day.filter(|_| to != T::Date) {
             check_timestamp(i64::from(day).checked_mul(US_PER_DAY).and_then(|us| us.checked_add(time)))?;

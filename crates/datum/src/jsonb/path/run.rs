@@ -143,6 +143,15 @@ impl<'a> Run<'a> {
     /// Adds the items of an expression one by one, so that those before an error are kept.
     fn gather<'p>(&'p self, e: &'p Expr, place: Place<'p>, out: &mut Vec<Item<'p>>) -> Result<()> {
         match e {
+            // A sign may fail behind some items, which still take the steps.
+            Expr::Steps(from, steps) if matches!(**from, Expr::Sign(..)) && !self.path.is_earlier => {
+                let mut signed = Vec::new();
+                let ended = self.gather(from, place, &mut signed);
+                for item in signed {
+                    self.walk(steps, item, place, out)?;
+                }
+                ended?;
+            }
             Expr::Steps(from, steps) => {
                 for item in self.eval(from, place)? {
                     self.walk(steps, item, place, out)?;
@@ -357,6 +366,7 @@ impl<'a> Run<'a> {
                     precision.as_ref(),
                     self.session,
                     self.caller,
+                    self.path.is_earlier,
                 )?;
                 self.walk(rest, Item::time(moment)?, place, out)
             }
