@@ -35,7 +35,16 @@ impl Binder<'_> {
     /// Like the assignment to a column. Where that has no cast, PL/pgSQL goes through the value's text.
     pub(super) fn assign_in_routine(&mut self, mut value: Expr, to: &DataType) -> Result<Expr> {
         if !self.can_assign(&value.ty(), to) {
-            let text = self.built_in_cast(value, &DataType::Text, CastContext::Explicit, 0)?;
+            // Programs of earlier releases run under 15. They may give a boolean to JSON, or a padded label to an enum.
+            let is_lenient = match value.ty().base() {
+                DataType::Bool => matches!(to.base(), DataType::Json | DataType::Jsonb),
+                _ => to.base().is_enum(),
+            };
+            let text = if is_lenient && !self.postgres_version().is_18() {
+                self.built_in_cast(value, &DataType::Text, CastContext::Explicit, 0)?
+            } else {
+                self.printed_value(value, 0)?
+            };
             value = match to.base() {
                 // As for a literal, the fields of an interval type tell what a bare number counts.
                 to @ DataType::Rounded(..) => Expr::Cast {

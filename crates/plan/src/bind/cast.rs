@@ -3,7 +3,9 @@
 use std::sync::Arc;
 
 use meridian_catalog::CastDesc;
-use meridian_datum::{CastContext, DataType, Datum, Result};
+use meridian_datum::{
+    CastContext, Code, DataType, Datum, FunctionDef, ResolvedFunction, Result, Ty, Volatility, to_text,
+};
 use meridian_types::Gate;
 
 use super::{Binder, Resolver};
@@ -30,7 +32,35 @@ impl Resolver<'_> {
     }
 }
 
+/// The text of a boolean or a `char(n)` as clients see it.
+static PRINTED: FunctionDef = FunctionDef {
+    name: "printed",
+    args: &[Ty::Any],
+    variadic: false,
+    result: Ty::Text,
+    strict: true,
+    volatility: Volatility::Immutable,
+    eval: Code::Plain(|ctx, args| Ok(Datum::from(to_text(ctx, &args[0], &args[0].natural_type())))),
+    kernel: None,
+    extension: "",
+};
+
 impl Binder<'_> {
+    /// A value as its type prints it. The cast to `text` differs: it spells out a boolean, trims a `char(n)`, and adds
+    /// the mask of an `inet`. Nodes of version 5 use that cast, and indexes may hold their results.
+    pub(super) fn printed_value(&mut self, mut value: Expr, at: u32) -> Result<Expr> {
+        if self.ctx.snapshot.has(Gate::Sql6) {
+            let ty = value.ty().base();
+            if matches!(ty, DataType::Bool | DataType::Char(_)) {
+                let function =
+                    ResolvedFunction { def: &PRINTED, arg_types: vec![ty], result_type: DataType::Text };
+                return Ok(self.folded(function, vec![value]));
+            }
+            value = self.shown_if_inet(value)?;
+        }
+        self.built_in_cast(value, &DataType::Text, CastContext::Explicit, at)
+    }
+
     /// A value through a user's cast. `to` may have a modifier, or be a domain over the cast's target.
     pub(super) fn apply_cast(
         &mut self,
@@ -46,7 +76,7 @@ impl Binder<'_> {
         }
         let value = match &cast.function {
             None => {
-                let text = self.built_in_cast(value, &DataType::Text, CastContext::Explicit, at)?;
+                let text = self.printed_value(value, at)?;
                 self.built_in_cast(text, &cast.to, CastContext::Explicit, at)?
             }
             Some(function) => {
