@@ -61,7 +61,7 @@ use meridian_datum::{DataType, EvalContext, Observed, PostgresVersion};
 use routine::Variables;
 
 pub use accesses::{Accesses, IndexRead};
-pub use bind::assignment::{Coercion, plan_coercion};
+pub use bind::assignment::{Coercion, plan_coercion, plan_json};
 pub use bind::available::{PlannedPolicies, plan_merge, plan_policies, plan_view_conditions};
 pub use bind::input::{named_type, plan_input_check};
 pub use bind::newer::{during_upgrade, until};

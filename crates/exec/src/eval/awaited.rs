@@ -190,14 +190,18 @@ fn walk<'f>(
                 {
                     let scope = ctx.scope_with(answers);
                     let is_known = matches!(args.first(), None | Some(Expr::Const(..)));
-                    let types: Option<Vec<_>> =
-                        function.states_statistics().then(|| args.iter().map(Expr::ty).collect());
+                    let makes_json = *function == CatalogFunction::JsonByCasts;
+                    let types: Option<Vec<_>> = (makes_json || function.states_statistics())
+                        .then(|| args.iter().map(Expr::ty).collect());
                     let args = args.iter().map(|a| scope.datum(a, row)).collect::<Result<Vec<_>>>()?;
                     if function.is_about_sequences() && !is_known {
                         // What the binder could not ask for.
                         check_sequence(ctx.stmt, *function, &args[0])?;
                     }
                     let answer = match types {
+                        Some(types) if makes_json => {
+                            Box::pin(super::json_casts::call(ctx.stmt, &args[0], &types[1])).await?
+                        }
                         Some(types) => super::stated::call(ctx.stmt, *function, &args, &types)?,
                         None => Box::pin(call(ctx.stmt, *function, &args)).await?,
                     };

@@ -11,6 +11,7 @@ mod domain;
 mod expansions;
 mod guards;
 mod inputs;
+mod json_casts;
 mod membership;
 mod program;
 mod rows;

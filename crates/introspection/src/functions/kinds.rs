@@ -48,7 +48,7 @@ impl CatalogFunction {
             || matches!(self, F::CurrentSnapshot | F::CurrentTxidSnapshot)
             || matches!(self, F::Notify | F::NotificationQueueUsage | F::TriggerDepth)
             || matches!(self, F::ReceiptOutcome | F::RewrittenTable | F::RewriteReason)
-            || matches!(self, F::InputIsValid | F::InputErrorInfo | F::ToRegtypemod)
+            || matches!(self, F::InputIsValid | F::InputErrorInfo | F::ToRegtypemod | F::JsonByCasts)
             || matches!(self, F::RelationSize | F::SystemIdentifier | F::DrawTransactionId)
             || self.is_about_slots()
             || self.is_about_counts()

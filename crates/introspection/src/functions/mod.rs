@@ -133,6 +133,7 @@ fn evaluate_in(function: CatalogFunction, args: &[Datum], scope: Scope<'_>, pret
         | F::InputIsValid
         | F::InputErrorInfo
         | F::ToRegtypemod
+        | F::JsonByCasts
         | F::RewrittenTable
         | F::RewriteReason
         | F::Sleep

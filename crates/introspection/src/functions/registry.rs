@@ -109,6 +109,9 @@ catalog_functions! {
     /// A part of the key that `WHERE CURRENT OF` has found. Only plans call it: with the number of the clause, that of the
     /// part, and a NULL whose type replaces the result's.
     CursorValue -> Text:;
+    /// The JSON of an array or an anonymous row whose parts may have users' casts to `json`. Only plans call it: with the
+    /// value, and a NULL of its type as far as that is known.
+    JsonByCasts -> Json:;
     /// Whether the commits of a receipt have outlived all failovers.
     ReceiptOutcome -> Text: "meridian.outcome"(Text);
     /// A receipt for the commits of two others.

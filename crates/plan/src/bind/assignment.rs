@@ -23,10 +23,26 @@ pub struct Coercion {
 /// # Errors
 /// 42846 if the types do not even meet in text.
 pub fn plan_coercion(ctx: &PlanContext<'_>, from: &DataType, to: &DataType) -> Result<Coercion> {
+    plan_over(ctx, from, |binder, value| binder.assign_in_routine(value, to))
+}
+
+/// Plans the JSON of a value whose type is known only at run time.
+///
+/// # Errors
+/// Those of binding a user's cast to `json`.
+pub fn plan_json(ctx: &PlanContext<'_>, from: &DataType) -> Result<Coercion> {
+    plan_over(ctx, from, |binder, value| binder.json_of(value, 0))
+}
+
+fn plan_over(
+    ctx: &PlanContext<'_>,
+    from: &DataType,
+    bind: impl FnOnce(&mut Binder<'_>, Expr) -> Result<Expr>,
+) -> Result<Coercion> {
     let mut binder = Binder::new(ctx, "");
     let col = binder.draft.new_col();
     let from = if *from == DataType::Unknown { DataType::Text } else { from.of_values() };
-    let value = binder.assign_in_routine(Expr::column(col, from), to)?;
+    let value = bind(&mut binder, Expr::column(col, from))?;
     let expr = Lowerer::new(ctx.snapshot).expr_over(&value, &[col])?;
     Ok(Coercion { expr, needs: binder.finish().effects.take_needs().into() })
 }

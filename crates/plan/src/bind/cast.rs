@@ -20,6 +20,15 @@ impl Resolver<'_> {
         snapshot.casts().filter(move |c| c.from.same_type(&from) && is_here(c))
     }
 
+    /// `true` if the session's database has a cast to `json` with a function.
+    pub(super) fn has_casts_to_json(&self) -> bool {
+        self.ctx.snapshot.casts().any(|c| {
+            c.to == DataType::Json
+                && c.function.is_some()
+                && self.user_cast(&c.from, &c.to, CastContext::Explicit).is_some()
+        })
+    }
+
     /// The user's cast between two types that applies in a context.
     pub(super) fn user_cast(
         &self,

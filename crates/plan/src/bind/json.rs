@@ -12,6 +12,8 @@ use meridian_datum::{
     CastContext, Code, DataType, Datum, Field, FunctionDef, RecordValue, ResolvedFunction, Result, SqlError,
     SqlState, Ty, Volatility, can_cast, is_aggregate, lookup_function, lookup_operator,
 };
+use meridian_introspection::CatalogFunction;
+use meridian_types::Gate;
 use sqlparser::ast;
 
 use super::expr::{Cx, position};
@@ -83,9 +85,12 @@ impl Binder<'_> {
             .filter(|cast| cast.function.is_some())
     }
 
-    /// `true` if a type has such a cast, or one of its elements or fields has.
+    /// `true` if a type has such a cast, or one of its elements or fields has. The fields of `record` may be of any type.
     fn needs_cast_to_json(&self, ty: &DataType) -> bool {
         let ty = ty.base();
+        if ty == DataType::Record {
+            return self.resolver.has_casts_to_json() && self.ctx.snapshot.has(Gate::Sql6);
+        }
         self.cast_to_json(&ty).is_some()
             || ty.element().is_some_and(|element| self.needs_cast_to_json(&element))
             || ty.fields().iter().any(|field| self.needs_cast_to_json(&field.ty))
@@ -93,6 +98,9 @@ impl Binder<'_> {
 
     /// `true` if a value needs such a cast. The type `record` does not tell that, but a row's expression may.
     fn value_needs_cast(&self, value: &Expr) -> bool {
+        if value.as_const().is_some_and(Datum::is_null) {
+            return false;
+        }
         let parts = match value {
             Expr::Row(parts) | Expr::Array { elements: parts, .. } => Some(parts.as_slice()),
             _ => super::row::unpacked(value),
@@ -143,19 +151,21 @@ impl Binder<'_> {
                 _ => other,
             },
         };
-        let (ty, value) = (value.ty().base(), self.shared(value));
+        let ty = value.ty().base();
+        if ty.is_array() || ty == DataType::Record {
+            self.check_stored_call("JSON of an array whose elements have a cast to json", at)?;
+            let known = Expr::null(self.draft.row_types.full(&value).base());
+            return Ok(Expr::Session { function: CatalogFunction::JsonByCasts, args: vec![value, known] });
+        }
+        let value = self.shared(value);
         let json = if let Some(cast) = self.cast_to_json(&ty) {
             self.apply_cast(&cast, value.clone(), &DataType::Json, CastContext::Explicit, at)?
-        } else if ty.is_composite() {
+        } else {
             let fields = self.fields(&value, at)?;
             self.json_object_of(
                 fields.into_iter().map(|field| (field.name.to_string(), field.expr)).collect(),
                 at,
             )?
-        } else {
-            return Err(
-                SqlError::unsupported("making JSON of an array whose elements have a cast to json").at(at)
-            );
         };
         let branches = vec![(super::constructs::is_present(value), json)];
         Ok(Expr::Case { branches, otherwise: Box::new(Expr::null(DataType::Json)), ty: DataType::Json })
