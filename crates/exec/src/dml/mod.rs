@@ -52,7 +52,7 @@ pub(crate) use insert::{FailedRow, Inserter, insert_new};
 pub(crate) use instead::{call_view_triggers, insert_into_view};
 pub(crate) use key_locks::{given_up, lock_rekeyed, lock_vacated, refuse_newer};
 pub(crate) use load::{Loader, Lot};
-pub(crate) use nested_writes::NestedWrites;
+pub(crate) use nested_writes::{NestedMark, NestedWrites};
 pub(crate) use pace::Pace;
 use partitioned::Parts;
 pub(crate) use pipeline::Changes;

@@ -14,7 +14,34 @@ use meridian_kv_api::KvWrite;
 use meridian_types::Key;
 use parking_lot::Mutex;
 
-type Keys = Arc<Mutex<HashSet<Key>>>;
+type Keys = Arc<Mutex<Written>>;
+
+/// Keys that nested statements have written.
+#[derive(Debug, Default)]
+struct Written {
+    keys: HashSet<Key>,
+    /// The same keys in the order of their first writes, so that a rollback costs only what it undoes.
+    order: Vec<Key>,
+}
+
+impl Written {
+    /// Forgets all but the first `count` keys.
+    fn truncate(&mut self, count: usize) {
+        for key in self.order.drain(count.min(self.order.len())..) {
+            self.keys.remove(&key);
+        }
+    }
+}
+
+/// The number of keys that each enclosing statement had noted at a savepoint.
+pub(crate) struct NestedMark(Vec<(Keys, usize)>);
+
+impl NestedMark {
+    /// Forgets the writes since the savepoint, because their rows are again as the statements have read them.
+    pub(crate) fn roll_back(&self) {
+        self.0.iter().for_each(|(written, count)| written.lock().truncate(*count));
+    }
+}
 
 /// The keys that nested statements have written while this statement holds rows to change.
 #[derive(Debug, Default)]
@@ -39,6 +66,11 @@ impl NestedWrites {
         NestedWrites { outer, ..NestedWrites::default() }
     }
 
+    /// Marks a savepoint of a function that this statement calls.
+    pub(crate) fn mark(&self) -> NestedMark {
+        NestedMark(self.within().outer.iter().map(|keys| (keys.clone(), keys.lock().order.len())).collect())
+    }
+
     /// Starts tracking. Called before the statement reads the rows to change.
     pub(crate) fn hold_rows(&self) {
         self.holds_rows.store(true, Ordering::Relaxed);
@@ -49,7 +81,7 @@ impl NestedWrites {
         if self.holds_rows.swap(false, Ordering::Relaxed)
             && let Some(written) = self.written.get()
         {
-            written.lock().clear();
+            *written.lock() = Written::default();
         }
     }
 
@@ -71,8 +103,13 @@ impl NestedWrites {
 
     /// Reports this statement's writes to its other parts, and to the enclosing statements.
     pub(crate) fn record(&self, writes: &[KvWrite]) {
-        for keys in self.outer.iter().map(|keys| &**keys).chain(self.own.get()) {
-            keys.lock().extend(writes.iter().map(|write| write.key.clone()));
+        let keys = || writes.iter().map(|write| write.key.clone());
+        for written in &self.outer {
+            let Written { keys: known, order } = &mut *written.lock();
+            order.extend(keys().filter(|key| known.insert(key.clone())));
+        }
+        if let Some(own) = self.own.get() {
+            own.lock().extend(keys());
         }
     }
 
@@ -80,11 +117,11 @@ impl NestedWrites {
     pub(crate) fn check(&self, verb: &str, keys: impl IntoIterator<Item = Result<Key>>) -> Result<()> {
         let Some(written) = self.written.get() else { return Ok(()) };
         let written = written.lock();
-        if written.is_empty() {
+        if written.keys.is_empty() {
             return Ok(());
         }
         for key in keys {
-            if written.contains(&key?) {
+            if written.keys.contains(&key?) {
                 let message = format!(
                     "tuple to be {verb} was already modified by an operation triggered by the current command"
                 );

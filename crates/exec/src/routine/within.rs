@@ -15,6 +15,7 @@ use super::definer::AsOwner;
 use super::{Call, Command, Host, Outcome, Query, Rest, Row, SchemaBefore, SessionMark, Wanted, only_reads};
 use crate::context::{Environment, Statement};
 use crate::current_of::CursorScan;
+use crate::dml::NestedMark;
 use crate::foreign_keys::DeferredMark;
 use crate::kv_error::sql_error;
 use crate::run::Execution;
@@ -38,6 +39,7 @@ struct Mark {
     /// Has its transaction, because the wrapper for temporary tables numbers savepoints anew.
     savepoint: (Arc<dyn KvTxn>, Savepoint),
     deferred: DeferredMark,
+    nested_writes: NestedMark,
     settings: SessionMark,
     advisory_locks: u64,
     schema: SchemaBefore,
@@ -247,6 +249,7 @@ impl Host for Within<'_> {
         let mark = Mark {
             savepoint: (stmt.txn.clone(), stmt.txn.savepoint()),
             deferred: stmt.deferred.mark(),
+            nested_writes: stmt.nested_writes.mark(),
             settings: stmt.session.mark_settings(),
             advisory_locks: stmt.session.mark_advisory_locks(),
             schema: stmt.deferred.commands().before_next(),
@@ -259,6 +262,7 @@ impl Host for Within<'_> {
         let mark = self.marks.pop().expect("a mark was set");
         let stmt = self.statement();
         stmt.deferred.roll_back_to(&mark.deferred);
+        mark.nested_writes.roll_back();
         stmt.session.restore_settings(&mark.settings);
         let (txn, savepoint) = mark.savepoint;
         txn.rollback_to(savepoint).await.map_err(sql_error)?;
