@@ -302,8 +302,12 @@ impl Client {
         let moment = past.current.as_ref().map(|past| past.at);
         // A strong read lies above every commit that has arrived.
         let is_strong = moment.is_none() && effective.staleness == Default::default();
+        let weakest = self.shared.server.cluster.weakest_isolation();
+        if !effective.transparent_retries {
+            txn.read_without_journal(effective, weakest);
+        }
         if (txn.calls.command.is_some() && txn.attempt.kv.is_some())
-            || !txn.needs_new_kv(planned, is_strong)?
+            || !txn.needs_new_kv(planned, is_strong, weakest)?
         {
             return Ok(());
         }
@@ -327,7 +331,7 @@ impl Client {
             Some(again) if !txn.attempt.kv_read_only => again.clone().outdating(kv),
             _ => kv,
         });
-        txn.mark_earlier_savepoints(self.shared.server.cluster.weakest_isolation());
+        txn.mark_earlier_savepoints(weakest);
         txn.begin_guards((&self.shared.kv, &self.view.notices));
         self.note_tentative_reads(txn);
         Ok(())

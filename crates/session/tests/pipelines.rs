@@ -130,6 +130,46 @@ async fn the_reads_of_a_pipeline_share_a_snapshot() {
 }
 
 #[tokio::test]
+async fn a_pipeline_loses_no_update_above_read_committed() {
+    let (read, write) = ("select n from a where id = 1", "update a set n = 11 where id = 1");
+    for (setting, read, rest) in [
+        ("transparent_retries = off", read, &[write][..]),
+        ("transparent_retries = on", "execute first", &[write][..]),
+        ("transparent_retries = on", "execute by_id(1)", &[write][..]),
+        ("transparent_retries = on", read, &["begin", write, "commit"][..]),
+    ] {
+        let world = World::new().await;
+        let (mut s, mut other) = (shop(&world).await, world.session().await);
+        run_block(&mut s, "prepare first as select n from a where id = 1").await;
+        run_block(&mut s, "prepare by_id(int) as select n from a where id = $1").await;
+        run_block(&mut s, &format!("set default_transaction_isolation = 'repeatable read'; set {setting}"))
+            .await;
+        s.parse("read", read, &[]).await.unwrap();
+        assert_eq!(execute(&mut s, "read", 0).await, "10\nSELECT 1\n");
+        run_block(&mut other, "update a set n = n + 5").await;
+        assert!(pipeline(&mut s, rest).await.starts_with("ERROR 40001"), "{setting}, {read}");
+        assert_eq!(value(&mut s, "select n from a").await, "15");
+        // Without a rival, the same pipeline commits.
+        pipeline(&mut s, &[&[read][..], rest].concat()).await;
+        assert_eq!(value(&mut s, "select n from a").await, "11", "{setting}, {read}");
+    }
+}
+
+#[tokio::test]
+async fn a_pipeline_writes_after_outdated_reads_at_read_committed() {
+    for read in ["select nextval('ids'), n from a", "select set_config('app.n', n::text, true) from a"] {
+        let world = World::new().await;
+        let (mut s, mut other) = (shop(&world).await, world.session().await);
+        run_block(&mut s, "create sequence ids").await;
+        run_block(&mut s, "set default_transaction_isolation = 'read committed'").await;
+        s.parse("read", read, &[]).await.unwrap();
+        assert!(execute(&mut s, "read", 0).await.ends_with("10\nSELECT 1\n"), "{read}");
+        run_block(&mut other, "update a set n = n + 5").await;
+        assert_eq!(pipeline(&mut s, &["update b set m = 0"]).await, "UPDATE 1\n", "{read}");
+    }
+}
+
+#[tokio::test]
 async fn sync_closes_portals_and_ignores_a_cancel_request_before_it() {
     let world = World::new().await;
     let mut s = shop(&world).await;

@@ -127,6 +127,9 @@ impl Session {
             }
             SessionStatement::Close(name) => self.close_cursor(name.as_deref())?,
             SessionStatement::Begin(modes) => {
+                if self.txn.attempt.kv_serves_reads {
+                    self.txn.leave_snapshots()?;
+                }
                 self.client.begin_block(&mut self.txn, &self.temporary, &self.portals, modes, sink)?
             }
             SessionStatement::Commit { chain } => self.commit_block(*chain, sink).await?,

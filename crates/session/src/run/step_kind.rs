@@ -125,8 +125,10 @@ impl Txn {
         match &plan.planned.plan {
             StatementPlan::Ddl(ddl) if plan.defer.is_none() && includes(ddl) => Kind::Step,
             StatementPlan::Session(command) => match &**command {
-                // BEGIN in a block changes its modes.
-                SessionStatement::Begin(_) if self.is_explicit() => Kind::Step,
+                // BEGIN in a block changes its modes. After the reads of a pipeline, it has them replayed.
+                SessionStatement::Begin(_) if self.is_explicit() || self.attempt.kv_serves_reads => {
+                    Kind::Step
+                }
                 SessionStatement::Subscription(_) if self.is_block() => Kind::Step,
                 // In the client's own block, a batch is a savepoint.
                 SessionStatement::Batch(_) if self.is_explicit() && !self.is_batch => Kind::Step,

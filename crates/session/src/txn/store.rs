@@ -5,6 +5,7 @@ use std::sync::Arc;
 use meridian_datum::SqlError;
 use meridian_exec::sql_error;
 use meridian_kv_api::{Kv, KvError, KvTxn, ReadBound, ReadOnlyOptions, ReadWriteOptions, Reads, RetryReason};
+use meridian_plan::session::Isolation;
 use meridian_plan::{PlannedStatement, StatementPlan};
 use meridian_services::cluster_settings::ClusterSettings;
 use meridian_services::receipts::Floors;
@@ -52,6 +53,7 @@ impl Txn {
         &mut self,
         planned: &PlannedStatement,
         is_strong: bool,
+        weakest: Isolation,
     ) -> Result<bool, SqlError> {
         if self.attempt.kv.is_none() {
             return Ok(true);
@@ -69,7 +71,11 @@ impl Txn {
         if self.attempt.kv_serves_reads && is_read && is_strong && self.is_strict_client_statement() {
             return Ok(false);
         }
-        self.check_write_after_snapshots(planned)?;
+        // At READ COMMITTED a read of the present promises nothing about the time of a later write.
+        let binds_reads = !is_strong || self.modes.reads(weakest) != Reads::Statement;
+        if binds_reads && (!planned.is_read_only || self.must_lock_ahead(planned)) {
+            self.leave_snapshots()?;
+        }
         self.attempt.kv = None;
         self.attempt.kv_is_spent = false;
         Ok(true)
@@ -240,12 +246,23 @@ impl Txn {
                 || matches!(&planned.plan, StatementPlan::Explain(explain) if explain.analyze))
     }
 
-    /// Returns a conflict for the first write of a pipeline whose reads took no locks. If the journal is lost,
-    /// the write proceeds and those reads are not validated.
-    fn check_write_after_snapshots(&mut self, planned: &PlannedStatement) -> Result<(), SqlError> {
+    /// Has a pipeline read in a read-write transaction, because no journal records its reads for a later write.
+    pub(crate) fn read_without_journal(&mut self, effective: &Effective, weakest: Isolation) {
+        if self.has_more
+            && !self.is_block()
+            && !self.modes.read_only
+            && effective.staleness == Staleness::Strong
+            && self.modes.reads(weakest) != Reads::Statement
+        {
+            self.outlook = Outlook::MayWrite;
+        }
+    }
+
+    /// Precedes the first write or the BEGIN of a pipeline. Returns a conflict if its reads took no locks, so that the
+    /// retry repeats them. If the journal is lost, the pipeline proceeds and those reads are not validated.
+    pub(crate) fn leave_snapshots(&mut self) -> Result<(), SqlError> {
         let is_pipeline = !self.is_explicit() && self.outlook == Outlook::Unknown;
-        let is_read = planned.is_read_only && !self.must_lock_ahead(planned);
-        if !is_pipeline || self.journal.lost().is_some() || is_read || self.modes.read_only {
+        if !is_pipeline || self.journal.lost().is_some() || self.modes.read_only {
             return Ok(());
         }
         self.outlook = Outlook::MayWrite;

@@ -44,6 +44,11 @@ impl Session {
     ) -> Result<Flow, SqlError> {
         let prepared = self.statements.find(name)?;
         self.statements.check_no_cycle(name)?;
+        // An EXECUTE that begins a pipeline starts no journal.
+        if self.txn.journal.lost().is_some() {
+            let weakest = self.client.shared.server.cluster.weakest_isolation();
+            self.txn.read_without_journal(&self.client.settings.effective(), weakest);
+        }
         if let Some(parsed) = &prepared.parsed {
             self.load_past_catalog(parsed).await?;
         }
