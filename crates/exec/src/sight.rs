@@ -147,7 +147,7 @@ impl Statement {
 
     /// `false` if the statement should read all its input before the first write. The rows are the same either way, but
     /// its writes may make the transaction a load, whose reads can need locks.
-    pub(crate) fn writes_while_reading(&self) -> bool {
+    pub fn writes_while_reading(&self) -> bool {
         self.keeps_sight_in_load() && !self.load_would_lock_input() && WRITE_ALONG.is_allowed()
     }
 

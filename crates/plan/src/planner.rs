@@ -337,7 +337,7 @@ fn query_statement(
         .notices
         .extend(guide.hints.unknown.iter().map(|hint| format!("hint \"{hint}\" is not followed")));
     let mut lowerer = Lowerer::guided(Estimator { snapshot: ctx.snapshot, guide: &guide });
-    binder.choose_stride(&mut bound.rel);
+    binder.choose_stride(&mut bound.rel, parsed.keeps_keys);
     lowerer.isolates_effects = binder.effects.isolates_effects;
     let mut ctes = Vec::new();
     for rel in std::mem::take(&mut binder.draft.ctes) {
@@ -377,8 +377,14 @@ fn query_statement(
     };
     let is_read_only = !is_write && !lowerer.has_locks && is_read(&plan) && ctes.iter().all(is_read);
     let writes_in_with = ctes.iter().any(has_write);
-    // Only operator trees run the WITH list, and can leave the thread of their session.
-    let plan = if writes_in_with || binder.effects.is_costly || parsed.only_defines || parsed.is_batched {
+    let awaits_fetch = parsed.keeps_keys && (binder.effects.calls_volatile || binder.effects.has_effects);
+    // Only operator trees run the WITH list, wait for a fetch, and can leave the thread of their session.
+    let plan = if writes_in_with
+        || awaits_fetch
+        || binder.effects.is_costly
+        || parsed.only_defines
+        || parsed.is_batched
+    {
         StatementPlan::Query(plan)
     } else {
         shorten(plan)

@@ -173,12 +173,18 @@ impl Stride {
 
 impl Binder<'_> {
     /// Decides how the calls with effects in the statement's own query take turns, and notes that among its effects.
-    pub(crate) fn choose_stride(&mut self, rel: &mut Rel) {
+    pub(crate) fn choose_stride(&mut self, rel: &mut Rel, is_cursor: bool) {
         let (effects, ctes) = (&mut self.effects, &mut self.draft.ctes);
         if !effects.calls_volatile && !effects.has_effects {
             return;
         }
         effects.stride = Stride::of(self.ctx.snapshot, rel, ctes);
+        // A cursor postpones the calls of its select list, but needs those of a condition to find its next row.
+        let filters_by_calls =
+            |rel: &Rel| matches!(rel, Rel::Filter { conds, .. } if conds.iter().any(Expr::has_effects));
+        if is_cursor && effects.stride == Stride::Batches && rel.any(&filters_by_calls) {
+            effects.stride = Stride::Rows;
+        }
         // Only the executor knows whether a routine uses the written table.
         let writes = rel.has_modify() || ctes.iter().any(Rel::has_modify);
         effects.isolates_effects = effects.stride != Stride::Batches || (writes && effects.calls_volatile);
@@ -189,7 +195,7 @@ impl Binder<'_> {
 
     /// The plan of the query whose rows COPY sends, or a new table or a materialized view gets.
     pub(crate) fn plan_of_rows(&mut self, mut bound: BoundQuery) -> Result<Plan> {
-        self.choose_stride(&mut bound.rel);
+        self.choose_stride(&mut bound.rel, false);
         let cols: Vec<_> = bound.columns.iter().map(|c| c.col).collect();
         let mut lowerer = Lowerer::new(self.ctx.snapshot);
         lowerer.isolates_effects = self.effects.isolates_effects;

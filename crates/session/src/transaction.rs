@@ -15,6 +15,7 @@ use crate::api::ResultSink;
 use crate::audit;
 use crate::catalog_access::PastCatalog;
 use crate::client::Client;
+use crate::run::portal::Portal;
 use crate::run::portals::Portals;
 use crate::session::Session;
 use crate::temporary::Temporaries;
@@ -74,8 +75,13 @@ impl Session {
     }
 
     async fn commit_store(&mut self) -> Result<(), SqlError> {
-        let Some(t) = self.txn.open() else { return Ok(()) };
-        if !t.attempt.deferred.is_empty() {
+        if self.txn.is_idle() {
+            return Ok(());
+        }
+        if self.portals.any(Portal::delays_commit) {
+            self.complete_held_cursors().await?;
+        }
+        if !self.txn.attempt.deferred.is_empty() {
             let _reliance = crate::carry::before_deferred_checks(self).await?;
             self.check_deferred(true).await?;
             Box::pin(crate::carry::end_work(self)).await;

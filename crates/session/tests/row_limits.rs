@@ -158,3 +158,32 @@ async fn a_fetch_moves_its_cursor_at_once_and_sends_its_rows_in_parts() {
         assert_eq!(limited(&mut session, &["fetch prior c"]).await, "FETCH 0\n");
     }
 }
+
+#[tokio::test]
+async fn a_portal_makes_calls_only_for_the_rows_that_it_sends() {
+    let world = World::new().await;
+    let mut session = shop(&world, 5).await;
+    run(&mut session, "create sequence s").await;
+    assert_eq!(
+        limited(&mut session, &["select nextval('s') from t", ""]).await,
+        "1\nSUSPENDED\n2\nSUSPENDED\n"
+    );
+    assert_eq!(value(&mut session, "select nextval('s')").await, "3");
+}
+
+#[tokio::test]
+async fn commands_and_small_inserts_heed_the_limit() {
+    let world = World::new().await;
+    let mut session = shop(&world, 5).await;
+    let insert = "insert into t values (6, 6, 6), (7, 7, 7) returning id";
+    assert_eq!(limited(&mut session, &[insert, "", ""]).await, "6\nSUSPENDED\n7\nSUSPENDED\nINSERT 0 0\n");
+    for sql in [
+        "show all",
+        "explain select * from t order by stock",
+        "explain analyze select * from t order by stock",
+    ] {
+        let told = limited(&mut session, &[sql, ""]).await;
+        let suspensions: Vec<bool> = told.lines().map(|line| line == "SUSPENDED").collect();
+        assert_eq!(suspensions, [false, true, false, true], "{sql}: {told}");
+    }
+}

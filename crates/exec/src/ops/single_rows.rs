@@ -14,8 +14,8 @@ impl Statement {
         self.planned.stride != Stride::Batches || self.has_single_rows.load(Ordering::Relaxed)
     }
 
-    /// Holds for the operators that are built from now on.
-    pub(crate) fn take_single_rows(&self) {
+    /// Makes calls with effects one row at a time, in the operators that are built from now on.
+    pub fn take_single_rows(&self) {
         self.has_single_rows.store(true, Ordering::Relaxed);
     }
 }

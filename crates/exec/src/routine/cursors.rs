@@ -79,31 +79,27 @@ impl Cursor {
         self.read.rows.rows.get(at).cloned()
     }
 
-    pub(super) fn count_as_read(&self) -> usize {
-        self.read.rows.rows.len()
-    }
-
-    /// Takes a copy of its postponed expressions that has computed more rows. Returns the bytes that it then holds.
-    pub(super) fn advance(&mut self, postponed: Postponed) -> usize {
-        let bytes = self.read.bytes + postponed.bytes;
-        self.read.memory.set(bytes);
+    /// Takes a copy of its postponed expressions that has computed more rows.
+    pub(super) fn advance(&mut self, postponed: Postponed) {
+        self.read.memory.set(self.read.bytes + postponed.bytes);
         self.postponed = Some(postponed);
-        bytes
     }
 
-    /// A row with all columns that the query has, unless it waits for its postponed expressions.
-    pub(super) fn complete_row(&self, at: usize) -> Option<Vec<Datum>> {
-        let mut row = match &self.postponed {
-            Some(postponed) => postponed.row(at)?,
-            None => self.row_as_read(at)?,
-        };
+    /// Appends the key columns to the row with this number.
+    pub(super) fn with_key(&self, mut row: Vec<Datum>, at: usize) -> Vec<Datum> {
         row.extend(self.read.keys.iter().flat_map(|keys| &keys[at]).cloned());
-        Some(row)
+        row
     }
 
-    /// Its complete rows.
+    /// The rows that wait for no postponed expressions, with all columns that the query has.
     pub fn rows(&self) -> impl Iterator<Item = Vec<Datum>> {
-        (0..self.count_as_read()).map_while(move |at| self.complete_row(at))
+        (0..self.read.rows.rows.len()).map_while(move |at| {
+            let row = match &self.postponed {
+                Some(postponed) => postponed.row(at)?,
+                None => self.row_as_read(at)?,
+            };
+            Some(self.with_key(row, at))
+        })
     }
 }
 

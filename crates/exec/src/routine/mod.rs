@@ -62,6 +62,7 @@ pub use cursors::{Cursor, Cursors, only_forward};
 pub use feed::Rest;
 pub use library::{LinkAnswer, LinkRequest};
 pub use plans::Query;
+pub use postponed::Postponed;
 pub use stack::grown;
 pub use steps::Run;
 pub(crate) use trigger::{TriggerCall, TriggerVariables, fire, plan_context};

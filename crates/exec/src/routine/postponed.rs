@@ -1,13 +1,15 @@
-//! Calls with effects in the select list of a cursor or a loop. As in PostgreSQL, each is made when its row is fetched.
+//! Calls with effects in the select list of a cursor, a portal or a loop. As in PostgreSQL, each is made when its row is
+//! fetched.
 //!
-//! The rest of the query runs at once, so the rows are those of its snapshot. The column of a postponed expression holds
-//! the expression's inputs until then.
+//! The rest of the query may run ahead, so that the rows are those of its snapshot. The column of a postponed expression
+//! holds the expression's inputs until then.
 
 use std::sync::Arc;
 
 use meridian_catalog::RoutineVolatility;
 use meridian_datum::{DataType, Datum, RecordValue, Result, SqlError};
-use meridian_plan::{CommandTag, Expr, Operator, PlannedStatement, StatementPlan};
+use meridian_plan::routine::KEY_COLUMN;
+use meridian_plan::{CommandTag, Expr, Operator, Plan, PlannedStatement, StatementPlan};
 use parking_lot::Mutex;
 
 use super::Cursor;
@@ -17,7 +19,7 @@ use crate::eval::Row;
 
 /// The postponed expressions of a cursor, and the rows for which they are computed.
 #[derive(Clone, Debug)]
-pub(super) struct Postponed {
+pub struct Postponed {
     /// Each with its column.
     exprs: Arc<[(usize, Expr)]>,
     /// The copies of a cursor in savepoints share the rows. Only the first `count` belong to this copy.
@@ -29,12 +31,9 @@ pub(super) struct Postponed {
 
 impl Postponed {
     /// Takes the volatile expressions out of a query's select list. `None` if they have no effects, or can't wait.
-    pub(super) fn split(
-        planned: &PlannedStatement,
-        params: &[Datum],
-    ) -> Option<(PlannedStatement, Postponed)> {
+    pub fn split(planned: &PlannedStatement, params: &[Datum]) -> Option<(PlannedStatement, Postponed)> {
         let StatementPlan::Query(plan) = &planned.plan else { return None };
-        let Operator::Project { exprs, .. } = &plan.op else { return None };
+        let (_, exprs) = select_list(plan)?;
         let is_shared = |e: &Expr| matches!(e, Expr::Shared { id, .. } if *id >= Expr::SHARED_BY_LIST);
         let is_tied = |e: &Expr| e.is_volatile() && (e.has_subquery() || e.any(&mut |part| is_shared(part)));
         if !exprs.iter().any(Expr::has_effects) || exprs.iter().any(is_tied) {
@@ -42,21 +41,15 @@ impl Postponed {
         }
         let (mut rest, mut postponed) = (planned.clone(), Vec::new());
         let StatementPlan::Query(plan) = &mut rest.plan else { return None };
-        let Operator::Project { exprs, .. } = &mut plan.op else { return None };
-        for (at, e) in exprs.iter_mut().enumerate().filter(|(_, e)| e.is_volatile()) {
-            let mut inputs = Vec::new();
-            take_inputs(e, params, &mut inputs);
-            postponed.push((at, std::mem::replace(e, Expr::Row(inputs))));
-            Arc::make_mut(&mut plan.types)[at] = DataType::Record;
-        }
+        take_calls(plan, params, &mut postponed);
         Some((rest, Postponed { exprs: postponed.into(), rows: Arc::default(), count: 0, bytes: 0 }))
     }
 
-    /// `true` if a loop's query gives the same values when its calls wait, and so come after all its other work and
-    /// after the loop's own writes.
-    pub(super) fn suits_loop(planned: &PlannedStatement) -> bool {
+    /// `true` if a query gives the same values when its calls wait, and so come after all its other work and after the
+    /// writes of its reader.
+    pub fn suits(planned: &PlannedStatement) -> bool {
         let StatementPlan::Query(plan) = &planned.plan else { return false };
-        let Operator::Project { input, exprs } = &plan.op else { return false };
+        let Some((input, exprs)) = select_list(plan) else { return false };
         let would_notice = |e: &Expr| {
             e.any(&mut |part| match part {
                 Expr::Session { function, .. } => !function.is_volatile(),
@@ -71,6 +64,25 @@ impl Postponed {
             && !planned.writes_in_with
             && !input.has_effects()
             && !exprs.iter().any(would_notice)
+    }
+
+    /// Replaces the inputs in a portal's next row by the values of the postponed expressions.
+    ///
+    /// # Errors
+    /// Those of the calls, and 53200.
+    pub async fn complete(&mut self, stmt: &Statement, row: &mut [Datum]) -> Result<()> {
+        for (at, e) in self.exprs.iter() {
+            let inputs = inputs_in(&mut row[*at])?;
+            row[*at] = stmt.ctx().value(e, Row::Values(&inputs)).await?;
+        }
+        // A savepoint may bring back the routine's cursor that the portal began as, which must not repeat the calls.
+        if Arc::strong_count(&self.rows) > 1 {
+            let columns = stmt.planned.columns.as_deref().unwrap_or_default();
+            let shown = columns.iter().take_while(|column| !column.name.starts_with(KEY_COLUMN)).count();
+            self.push(row[..shown].to_vec());
+            stmt.memory.check(self.bytes)?;
+        }
+        Ok(())
     }
 
     fn push(&mut self, row: Vec<Datum>) {
@@ -101,26 +113,40 @@ fn inputs_in(column: &mut Datum) -> Result<RecordValue> {
 }
 
 impl Cursor {
-    /// `true` if some rows still wait for their postponed expressions.
-    pub fn has_calls_left(&self) -> bool {
-        self.postponed.as_ref().is_some_and(|postponed| postponed.count < self.count_as_read())
+    /// Its postponed expressions, and the rows that wait for them, with all columns that the query has.
+    pub fn waiting(&self) -> Option<(Postponed, Vec<Vec<Datum>>)> {
+        let postponed = self.postponed.clone()?;
+        let rows =
+            (postponed.count..).map_while(|at| Some(self.with_key(self.row_as_read(at)?, at))).collect();
+        Some((postponed, rows))
     }
+}
 
-    /// Computes the first of those rows for a portal, with all columns that the query has.
-    ///
-    /// # Errors
-    /// Those of the calls, and 53200.
-    pub async fn complete_next(&mut self, stmt: &Statement) -> Result<Option<Vec<Datum>>> {
-        let Some(mut postponed) = self.postponed.clone() else { return Ok(None) };
-        let number = postponed.count;
-        let Some(mut row) = self.row_as_read(number) else { return Ok(None) };
-        for (at, e) in postponed.exprs.iter() {
-            let inputs = inputs_in(&mut row[*at])?;
-            row[*at] = stmt.ctx().value(e, Row::Values(&inputs)).await?;
+/// The input and the expressions that give a query's rows. OFFSET makes calls for rows that it does not give.
+fn select_list(plan: &Plan) -> Option<(&Plan, &[Expr])> {
+    match &plan.op {
+        Operator::Project { input, exprs } => Some((&**input, &exprs[..])),
+        Operator::Limit { input, offset: None, .. } => select_list(input),
+        _ => None,
+    }
+}
+
+/// Moves the volatile expressions of a [`select_list`] to `taken`, and leaves their inputs.
+fn take_calls(plan: &mut Plan, params: &[Datum], taken: &mut Vec<(usize, Expr)>) {
+    match &mut plan.op {
+        Operator::Project { exprs, .. } => {
+            for (at, e) in exprs.iter_mut().enumerate().filter(|(_, e)| e.is_volatile()) {
+                let mut inputs = Vec::new();
+                take_inputs(e, params, &mut inputs);
+                taken.push((at, std::mem::replace(e, Expr::Row(inputs))));
+                Arc::make_mut(&mut plan.types)[at] = DataType::Record;
+            }
         }
-        postponed.push(row);
-        stmt.memory.check(self.advance(postponed))?;
-        Ok(self.complete_row(number))
+        Operator::Limit { input, .. } => {
+            take_calls(input, params, taken);
+            plan.types = Arc::clone(&input.types);
+        }
+        _ => {}
     }
 }
 

@@ -87,7 +87,11 @@ impl Session {
                         *value = mode;
                     }
                 }
-                let lines = all.iter().map(|(name, value)| [name, value, ""].map(Datum::from).into());
+                let lines = all.iter().map(|(name, value)| Vec::from([name, value, ""].map(Datum::from)));
+                let lines: Vec<Vec<Datum>> = lines.collect();
+                if let Some(suspension) = &call.suspends {
+                    return self.suspend_listing(call, suspension, lines, sink).await.map(|()| Flow::Done);
+                }
                 call.send(lines, &self.client.eval_context(&self.txn), sink)?;
                 "SHOW"
             }

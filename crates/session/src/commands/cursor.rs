@@ -1,9 +1,9 @@
 //! Cursors: a query whose rows are fetched by statements of their own.
 //!
 //! A cursor is a portal, as in PostgreSQL: it ends with its transaction, and the extended protocol can execute it by
-//! name. Its rows are of the moment at which it was declared. They are made as they are fetched, unless the cursor
-//! outlives its transaction: then all are made at once. So are those that are left when the transaction is about to
-//! write: what it writes is not for the cursor to see.
+//! name. Its rows are of the moment at which it was declared. They are read as they are fetched, but those that are left
+//! are read when the transaction is about to write: what it writes is not for the cursor to see. The calls with effects
+//! in its select list still wait for the fetch. A cursor that outlives its transaction is complete by the commit.
 //!
 //! A savepoint keeps the cursors that it has found. Those declared after it go with a return to it.
 
@@ -84,9 +84,12 @@ impl Session {
         if self.portals.get(name).is_some() || self.txn.cursor_rows(&self.portals, name).is_some() {
             return Err(duplicate_portal(name));
         }
-        let (begun, plan) = (self.begin(query, params).await?, plan_of_cursor(query));
+        let plan = plan_of_cursor(query);
         let locks = !query.is_read_only && !query.writes_by_calls;
-        let running = self.start_taped(begun, if locks { Some(false) } else { scroll }, hold).await?;
+        let scroll = if locks { Some(false) } else { scroll.or(hold.then_some(true)) };
+        // Only effects show that a held cursor has computed its rows before the commit.
+        let waits = (query.has_effects || query.writes_by_calls) && self.txn.is_block();
+        let running = self.start_taped(query, params, scroll, hold && !waits).await?;
         let prepared = Arc::new(Prepared::new(text, None, plan.clone(), true, self.client.now()));
         let hold = if hold { Hold::IfCommitted } else { Hold::Transaction };
         let mut portal = Portal::running(prepared, plan, running, hold);
@@ -111,6 +114,29 @@ impl Session {
             self.portals.insert(&name, portal);
         }
         outcome
+    }
+
+    /// The transaction is about to commit. Its cursors WITH HOLD compute the rows that are left, oldest first.
+    #[async_trait::boxed]
+    pub(crate) async fn complete_held_cursors(&mut self) -> Result<(), SqlError> {
+        loop {
+            let due = self.portals.all().filter(|(_, portal)| portal.delays_commit());
+            let name = due.min_by_key(|(_, portal)| portal.serial).map(|(name, _)| name.to_owned());
+            let Some(name) = name else { break };
+            let mut portal = self.portals.remove(&name).ok_or_else(|| unknown_cursor(&name))?;
+            let mut outcome = Ok(());
+            if let Some(running) = portal.as_running() {
+                outcome = self.begin_calls(running).await;
+                if outcome.is_ok() {
+                    outcome = self.serve(std::pin::pin!(running.finish())).await;
+                }
+            }
+            self.portals.put_back(&name, portal, &outcome);
+            outcome?;
+        }
+        self.client.take_late_locks(&self.txn).await?;
+        crate::carry::end_work(self).await;
+        Ok(())
     }
 
     /// The query of a cursor with the columns that FETCH gives, for a routine.
@@ -223,10 +249,11 @@ impl Session {
             self.check_bound_objects(&portal.plan)?;
             portal.plan = self.refresh(&portal.plan)?;
             self.client.note_commits_apart(&self.txn, &portal.plan.planned);
-            let begun = self.begin(&portal.plan.planned, portal.params.clone()).await?;
-            portal.state = PortalState::Running(Box::new(self.start_taped(begun, Some(false), false).await?));
+            let running =
+                self.start_taped(&portal.plan.planned, portal.params.clone(), Some(false), false).await?;
+            portal.state = PortalState::Running(Box::new(running));
         }
-        if matches!(portal.state, PortalState::New) {
+        if matches!(portal.state, PortalState::New) || !portal.unsent.is_empty() {
             return Err(SqlError::unsupported("FETCH or MOVE in a portal that is not a query")
                 .with_hint("Run the portal with the Execute message."));
         }

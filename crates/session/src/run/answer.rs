@@ -4,7 +4,7 @@ use meridian_datum::{Batch, Datum, EvalContext, SqlError, SqlState};
 use meridian_plan::PlannedStatement;
 use meridian_plan::planned::CommandTag as Tag;
 
-use crate::api::{CommandTag, ResultSink, Severity};
+use crate::api::{CommandTag, ResultSink, RowDescription, Severity};
 use crate::client::Client;
 use crate::txn::journal::Call;
 
@@ -88,7 +88,7 @@ impl Call {
         }
     }
 
-    /// Sends the rows of a command, with their description. Missing values at the end of a row are NULL.
+    /// Sends the rows of a command, with their description.
     pub(crate) fn send(
         &self,
         values: impl IntoIterator<Item = Vec<Datum>>,
@@ -97,11 +97,21 @@ impl Call {
     ) -> Result<(), SqlError> {
         let Some(rows) = &self.rows else { return Ok(()) };
         self.describe(sink);
-        let mut batch = Batch::with_capacity(rows.fields.iter().map(|field| &field.data_type), 1);
-        for mut row in values {
-            row.resize(rows.fields.len(), Datum::Null);
-            batch.push_row(&row);
-        }
-        sink.batch(rows, &batch, eval)
+        send_values(rows, values, eval, sink)
     }
+}
+
+/// Sends rows of a command. Missing values at the end of a row are NULL.
+pub(super) fn send_values(
+    rows: &RowDescription,
+    values: impl IntoIterator<Item = Vec<Datum>>,
+    eval: &EvalContext,
+    sink: &mut dyn ResultSink,
+) -> Result<(), SqlError> {
+    let mut batch = Batch::with_capacity(rows.fields.iter().map(|field| &field.data_type), 1);
+    for mut row in values {
+        row.resize(rows.fields.len(), Datum::Null);
+        batch.push_row(&row);
+    }
+    sink.batch(rows, &batch, eval)
 }

@@ -22,6 +22,7 @@ pub(crate) mod rows;
 pub(crate) mod running;
 pub(crate) mod statement;
 pub(crate) mod step_kind;
+mod waiting;
 
 use std::ops::Range;
 

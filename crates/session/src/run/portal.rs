@@ -1,16 +1,19 @@
 //! A portal is a statement with bound parameters and a position in its result. Cursors are portals too.
 
+use std::collections::VecDeque;
 use std::sync::Arc;
 
 use meridian_catalog::{SchemaId, TableId};
 use meridian_datum::Datum;
 use meridian_exec::CursorPlace;
-use meridian_plan::StatementPlan;
+use meridian_plan::modify::{InsertSource, ModifyAction};
 use meridian_plan::session::SessionStatement;
+use meridian_plan::{PlannedStatement, StatementPlan};
 
 use crate::api::{CommandTag, Format, RowDescription};
 use crate::cache::CachedPlan;
 use crate::protocol::statements::Prepared;
+use crate::run::answer::command_tag;
 use crate::run::running::{Position, Running};
 use crate::run::step_kind::Kind;
 use crate::txn::journal::{Call, Lost};
@@ -22,6 +25,8 @@ pub(crate) struct Portal {
     /// The result columns, in the requested formats.
     pub(crate) rows: Option<Arc<RowDescription>>,
     pub(crate) state: PortalState,
+    /// The rows of a command such as EXPLAIN, which is done, that a row limit has held back.
+    pub(crate) unsent: VecDeque<Vec<Datum>>,
     hold: Hold,
     /// For a held cursor that a routine has moved in the open transaction, the position to which a retry returns.
     unmoved: Option<Box<Position>>,
@@ -63,6 +68,7 @@ impl Portal {
             params,
             rows,
             state: PortalState::New,
+            unsent: VecDeque::new(),
             hold: Hold::Transaction,
             unmoved: None,
             serial: 0,
@@ -78,23 +84,14 @@ impl Portal {
     ) -> Self {
         let rows = plan.rows.clone();
         let state = PortalState::Running(Box::new(running));
-        Portal { prepared, plan, params: Vec::new(), rows, state, hold, unmoved: None, serial: 0 }
+        Portal { state, hold, ..Portal::new(prepared, plan, Vec::new(), rows) }
     }
 
     /// Gives its parameters to the call that starts it. A `max_rows` of 0 means no limit.
     pub(crate) fn call(&mut self, name: &str, max_rows: u32) -> Call {
         let mut call = Call::new(self.plan.clone(), std::mem::take(&mut self.params), self.rows.clone());
         // pgJDBC sends a limit of 1 with every write. It means nothing for a statement without rows.
-        let may_suspend = || match &self.plan.planned.plan {
-            StatementPlan::Session(command) => {
-                matches!(
-                    **command,
-                    SessionStatement::Execute { .. } | SessionStatement::Fetch { is_move: false, .. }
-                )
-            }
-            other => matches!(other, StatementPlan::Query(_)),
-        };
-        if max_rows > 0 && self.rows.is_some() && may_suspend() {
+        if max_rows > 0 && self.rows.is_some() && may_suspend(&self.plan.planned, max_rows) {
             let (prepared, serial) = (self.prepared.clone(), self.serial);
             call.suspends = Some(Box::new(Suspension { name: name.to_owned(), max_rows, prepared, serial }));
         }
@@ -106,10 +103,16 @@ impl Portal {
         self.hold != Hold::Transaction
     }
 
+    /// `true` for a cursor WITH HOLD that has rows left to compute before its transaction commits.
+    pub(crate) fn delays_commit(&self) -> bool {
+        self.hold == Hold::IfCommitted
+            && matches!(&self.state, PortalState::Running(running) if !running.is_complete())
+    }
+
     /// An estimate of its memory, without [`Portal::statement_bytes`].
     pub(crate) fn held_bytes(&self) -> usize {
         let PortalState::Running(running) = &self.state else {
-            return self.params.iter().map(Datum::heap_size).sum();
+            return self.params.iter().chain(self.unsent.iter().flatten()).map(Datum::heap_size).sum();
         };
         running.batch_bytes
     }
@@ -185,6 +188,10 @@ impl Portal {
         self.unmoved = None;
         if committed && self.hold == Hold::IfCommitted {
             self.hold = Hold::Session;
+            // It may stay for long, and must not hold off schema changes meanwhile.
+            if let Some(running) = self.as_running() {
+                running.reliance = None;
+            }
         }
         self.hold == Hold::Session
     }
@@ -237,6 +244,24 @@ impl Portal {
     }
 }
 
+/// `true` if a statement may have more rows than the limit of an Execute message.
+pub(crate) fn may_suspend(planned: &PlannedStatement, max_rows: u32) -> bool {
+    match &planned.plan {
+        StatementPlan::Query(_) | StatementPlan::Explain(_) => true,
+        StatementPlan::PointInsert(insert) => matches!(
+            &insert.action,
+            ModifyAction::Insert { source: InsertSource::Rows(rows), .. } if rows.len() > max_rows as usize
+        ),
+        StatementPlan::Session(command) => matches!(
+            **command,
+            SessionStatement::Execute { .. }
+                | SessionStatement::Fetch { is_move: false, .. }
+                | SessionStatement::ShowAll
+        ),
+        _ => false,
+    }
+}
+
 /// The portal that a statement leaves, once it has sent its first `max_rows` rows.
 #[derive(Clone)]
 pub(crate) struct Suspension {
@@ -253,5 +278,12 @@ impl Suspension {
     pub(crate) fn portal(&self, call: &Call, running: Running) -> Portal {
         let portal = Portal::running(self.prepared.clone(), call.plan.clone(), running, Hold::Transaction);
         Portal { rows: call.rows.clone(), serial: self.serial, ..portal }
+    }
+
+    /// The portal of a command that has computed these rows.
+    pub(crate) fn listing(&self, call: &Call, rows: Vec<Vec<Datum>>) -> Portal {
+        let state = PortalState::Done(command_tag(&call.plan.planned.tag, 0, 0));
+        let portal = Portal::new(self.prepared.clone(), call.plan.clone(), Vec::new(), call.rows.clone());
+        Portal { state, unsent: rows.into(), serial: self.serial, ..portal }
     }
 }

@@ -4,14 +4,16 @@ use std::pin::pin;
 use std::sync::Arc;
 
 use async_trait::boxed;
-use meridian_datum::{Batch, SqlError};
+use meridian_datum::{Batch, Datum, SqlError};
 use meridian_exec::copy::{CopyIn, CopyOut};
+use meridian_exec::routine::Postponed;
 use meridian_exec::{CompiledPoint, CursorPlace, CursorScan, Source, Statement, contained};
+use meridian_plan::PlannedStatement;
 use meridian_plan::ddl::{Copy, CopyDirection, CopyKind};
 use meridian_plan::planned::CommandTag as Tag;
 use meridian_services::results::{Fill, Reason};
 
-use super::answer::{command_tag, drain};
+use super::answer::{command_tag, drain, send_values};
 use super::begin::Begun;
 use crate::api::{CommandTag, CopyHeader, Flow, ResultSink, RowDescription};
 use crate::carry;
@@ -191,20 +193,34 @@ impl Session {
     }
 
     /// Starts a statement whose rows go onto a tape. With `is_eager`, all of them are computed at once.
+    #[boxed]
     pub(crate) async fn start_taped(
         &mut self,
-        begun: Begun,
+        planned: &Arc<PlannedStatement>,
+        params: Vec<Datum>,
         scroll: Option<bool>,
         is_eager: bool,
     ) -> Result<Running, SqlError> {
-        let statement = begun.share();
+        // As in PostgreSQL, a write is complete before its first row is sent. Drivers may never fetch the others.
+        let is_eager = is_eager || planned.tag != Tag::Select;
+        // Postponed calls run on the session's thread, and in the transaction's present.
+        let postpones =
+            !is_eager && !planned.is_costly && planned.as_of.is_none() && Postponed::suits(planned);
+        let split = postpones.then(|| Postponed::split(planned, &params)).flatten();
+        let (rest, postponed) = split.map(|(rest, postponed)| (Arc::new(rest), postponed)).unzip();
+        let statement = self.begin(rest.as_ref().unwrap_or(planned), params).await?.share();
+        if !is_eager && postponed.is_none() && (planned.has_effects || planned.writes_by_calls) {
+            // Calls that stay in the query are at least not made a batch ahead.
+            statement.take_single_rows();
+        }
         let reliance = carry::begin_portal(&mut self.txn, &statement.planned);
         let place = CursorPlace { scan: CursorScan::begin(&statement), key: None };
         let point = CompiledPoint::new(&statement.planned.plan, &statement.catalog)?;
         let source = self.start(&statement, point.as_ref(), None).await?;
-        // As in PostgreSQL, a write is complete before its first row is sent. Drivers may never fetch the others.
-        let is_eager = is_eager || statement.planned.tag != Tag::Select;
         let mut running = Running::of(statement, source, place, scroll);
+        if let Some(postponed) = postponed {
+            running.postpone(postponed);
+        }
         if is_eager {
             self.serve(pin!(running.finish())).await?;
         }
@@ -212,14 +228,16 @@ impl Session {
         self.client.check_read(&self.txn, &self.past).map(|()| running)
     }
 
-    /// Begins a statement for the calls that a fetch from a routine's cursor makes. Its rows are read already, so it
-    /// needs nothing of the catalog or the snapshot of an earlier fetch.
+    /// Precedes a fetch that may make postponed calls. Once the query has read its rows, other statements may have run, so
+    /// the calls get a statement of their own. That needs nothing of an earlier catalog or snapshot.
     pub(crate) async fn begin_calls(&mut self, running: &mut Running) -> Result<(), SqlError> {
-        if running.has_calls_left() {
-            let planned = running.statement.planned.clone();
+        let is_due = running.has_calls_left() && !running.is_reading();
+        let Some(waiting) = &mut running.waiting else { return Ok(()) };
+        let planned = waiting.planned.clone();
+        if is_due {
             Box::pin(carry::before_portal(self, &planned)).await?;
             self.client.note_commits_apart(&self.txn, &planned);
-            running.statement = Box::pin(self.begin(&planned, Vec::new())).await?.share();
+            waiting.statement = Box::pin(self.begin(&planned, Vec::new())).await?.share();
         }
         Ok(())
     }
@@ -229,15 +247,30 @@ impl Session {
         &mut self,
         call: &Call,
         suspension: &Suspension,
-        begun: Begun,
+        params: Vec<Datum>,
         sink: &mut dyn ResultSink,
     ) -> Result<(), SqlError> {
         self.client.note_cursors(&self.txn, &self.portals);
-        let running = self.start_taped(begun, Some(false), false).await?;
+        let running = self.start_taped(&call.plan.planned, params, Some(false), false).await?;
         let mut portal = suspension.portal(call, running);
         if suspension.max_rows > 0 {
             self.send_part(&suspension.name, &mut portal, suspension.max_rows, sink).await?;
         }
+        self.portals.insert(&suspension.name, portal);
+        Ok(())
+    }
+
+    /// Sends the first `lines` of a command such as EXPLAIN, and leaves a portal for the others.
+    #[boxed]
+    pub(crate) async fn suspend_listing(
+        &mut self,
+        call: &Call,
+        suspension: &Suspension,
+        lines: Vec<Vec<Datum>>,
+        sink: &mut dyn ResultSink,
+    ) -> Result<(), SqlError> {
+        let mut portal = suspension.listing(call, lines);
+        self.send_part(&suspension.name, &mut portal, suspension.max_rows, sink).await?;
         self.portals.insert(&suspension.name, portal);
         Ok(())
     }
@@ -269,10 +302,20 @@ impl Session {
         max_rows: u32,
         sink: &mut dyn ResultSink,
     ) -> Result<(), SqlError> {
+        let limit = if max_rows == 0 { u64::MAX } else { max_rows.into() };
         let running = match &mut portal.state {
             PortalState::Running(running) => running,
             PortalState::Done(tag) => {
-                sink.complete(*tag);
+                let count = (portal.unsent.len() as u64).min(limit);
+                if let Some(rows) = portal.rows.as_ref().filter(|_| count > 0) {
+                    let eval = self.client.eval_context(&self.txn);
+                    send_values(rows, portal.unsent.drain(..count as usize), &eval, sink)?;
+                }
+                if count == limit {
+                    sink.suspended()
+                } else {
+                    sink.complete(*tag)
+                }
                 return Ok(());
             }
             PortalState::New | PortalState::Failed => return Err(cannot_be_run(name)),
@@ -284,7 +327,6 @@ impl Session {
             describes: false,
             fill: None,
         });
-        let limit = if max_rows == 0 { u64::MAX } else { max_rows.into() };
         let sent =
             self.advance(&statement, Feed::Portal { running, is_forward: true }, limit, form, sink).await?;
         // PostgreSQL does not look ahead: the portal is suspended even when no row is left.
@@ -297,7 +339,8 @@ impl Session {
             sink.suspended();
             return Ok(());
         }
-        self.client.complete(sink, command_tag(&portal.plan.planned.tag, sent, statement.affected()));
+        // As in PostgreSQL, the tag of a write counts the rows of this last part too.
+        self.client.complete(sink, command_tag(&portal.plan.planned.tag, sent, sent));
         // A cursor may still go back.
         if !portal.is_scrollable() {
             portal.state = PortalState::Done(command_tag(&portal.plan.planned.tag, 0, 0));

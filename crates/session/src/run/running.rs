@@ -1,18 +1,20 @@
 //! The query of a portal that has begun, and a position among its rows.
 //!
 //! Rows are computed when they are first asked for, and go onto a [`Tape`]. A portal that only moves forward keeps just
-//! the last batch there.
+//! the last batch there. Rows whose calls are postponed come to it by way of [`Waiting`].
 
 use std::sync::Arc;
 
 use meridian_datum::{Batch, Datum, SqlError};
-use meridian_exec::routine::{Cursor, only_forward};
+use meridian_exec::routine::{Cursor, Postponed, only_forward};
 use meridian_exec::{CursorPlace, Execution, Source, Statement, Tape, is_retry};
+use meridian_plan::StatementPlan;
 use meridian_plan::routine::KEY_COLUMN;
 use meridian_plan::session::FetchDirection;
 use meridian_services::reliances::registry::Reliance;
 use meridian_tuning::tunable;
 
+use super::waiting::Waiting;
 use crate::txn::journal::is_transient;
 
 /// Batches that a suspended statement is assumed to hold: the one being fetched, and those that its scan has read
@@ -32,8 +34,8 @@ pub(crate) struct Running {
     pub(crate) statement: Arc<Statement>,
     /// Computes the rows that are not on the tape yet; `None` once there are no more.
     execution: Option<Execution>,
-    /// A routine's cursor whose calls are made as their rows are fetched. It stands in for the execution.
-    calling: Option<Box<Cursor>>,
+    /// Stands between the execution and the tape, if the query's calls are postponed.
+    pub(super) waiting: Option<Box<Waiting>>,
     /// The error that has ended the execution. It is raised when the rows before it have been fetched.
     error: Option<SqlError>,
     tape: Tape,
@@ -62,7 +64,10 @@ pub(crate) struct Position {
     place: CursorPlace,
 }
 
-fn batch_of(statement: &Statement, rows: impl Iterator<Item = Vec<Datum>>) -> Result<Batch, SqlError> {
+pub(super) fn batch_of(
+    statement: &Statement,
+    rows: impl Iterator<Item = Vec<Datum>>,
+) -> Result<Batch, SqlError> {
     let types = statement.planned.columns.iter().flat_map(|columns| columns.iter()).map(|c| &c.ty);
     let mut batch = Batch::with_capacity(types, 0);
     for row in rows {
@@ -82,7 +87,7 @@ impl Running {
         Running {
             statement,
             execution: None,
-            calling: None,
+            waiting: None,
             error: None,
             tape,
             at: 0,
@@ -132,13 +137,30 @@ impl Running {
         let rows = batch_of(&statement, cursor.rows())?;
         let mut running =
             Running::over(statement, rows, (cursor.at as u64, cursor.place()), Some(cursor.scrolls));
-        running.calling = cursor.has_calls_left().then(|| Box::new(cursor));
+        if let (Some((postponed, rows)), StatementPlan::Query(plan)) =
+            (cursor.waiting(), &running.statement.planned.plan)
+        {
+            let mut batch = Batch::with_capacity(plan.types.iter(), rows.len());
+            rows.iter().for_each(|row| batch.push_row(row));
+            running.batch_bytes += batch.heap_size();
+            running.postpone(postponed).refill(batch);
+        }
         Ok(running)
     }
 
-    /// `true` if fetches make calls that a routine's cursor has postponed.
+    /// Adds the calls that were taken out of its query.
+    pub(super) fn postpone(&mut self, postponed: Postponed) -> &mut Waiting {
+        self.waiting.insert(Box::new(Waiting::new(self.statement.clone(), postponed)))
+    }
+
+    /// `true` if it has read rows whose calls are yet to be made.
     pub(crate) fn has_calls_left(&self) -> bool {
-        self.calling.as_ref().is_some_and(|cursor| cursor.has_calls_left())
+        self.waiting.as_ref().is_some_and(|waiting| !waiting.is_empty())
+    }
+
+    /// `true` if all rows of its query are on the tape.
+    pub(crate) fn is_complete(&self) -> bool {
+        !self.is_reading() && !self.has_calls_left() && self.error.is_none()
     }
 
     pub(crate) fn is_scrollable(&self) -> bool {
@@ -174,7 +196,7 @@ impl Running {
 
     /// `true` if it has computed rows that are not fetched yet.
     pub(crate) fn is_ahead(&self) -> bool {
-        self.at < self.tape.count()
+        self.at < self.tape.count() || self.has_calls_left()
     }
 
     pub(crate) fn is_on_row(&self) -> bool {
@@ -193,14 +215,31 @@ impl Running {
         }
     }
 
-    async fn compute(&mut self) -> Result<Option<Batch>, SqlError> {
-        if let Some(cursor) = &mut self.calling {
-            let row = Box::pin(cursor.complete_next(&self.statement)).await;
-            if let Err(e) = &row {
-                (self.calling, self.error) = (None, Some(e.clone()));
+    /// The next rows for the tape. Postponed calls are made for `most` of them at most.
+    async fn compute(&mut self, most: u64) -> Result<Option<Batch>, SqlError> {
+        loop {
+            if let Some(waiting) = self.waiting.as_mut().filter(|waiting| !waiting.is_empty()) {
+                let rows = Box::pin(waiting.complete(most)).await;
+                if let Err(e) = &rows {
+                    (self.waiting, self.execution, self.error) = (None, None, Some(e.clone()));
+                }
+                return rows.map(Some);
             }
-            return row?.map(|row| batch_of(&self.statement, std::iter::once(row))).transpose();
+            let Some(batch) = self.read().await? else {
+                self.waiting = None;
+                return Ok(None);
+            };
+            let Some(waiting) = &mut self.waiting else { return Ok(Some(batch)) };
+            waiting.refill(batch);
+            let planned = &self.statement.planned;
+            if planned.runs_routines && !planned.is_read_only && !self.statement.writes_while_reading() {
+                Box::pin(self.keep()).await?;
+            }
         }
+    }
+
+    /// The next rows of the execution.
+    async fn read(&mut self) -> Result<Option<Batch>, SqlError> {
         let Some(execution) = &mut self.execution else { return self.error.clone().map_or(Ok(None), Err) };
         let statement = &self.statement;
         let written =
@@ -225,13 +264,13 @@ impl Running {
 
     /// Computes all rows that are left.
     pub(crate) async fn finish(&mut self) -> Result<(), SqlError> {
-        while let Some(batch) = self.compute().await? {
+        while let Some(batch) = self.compute(u64::MAX).await? {
             self.tape.push(&self.statement, batch).await?;
         }
         Ok(())
     }
 
-    /// Like [`Self::finish`], but an error of the query waits for the fetch that reaches it.
+    /// Reads all rows that are left. Postponed calls and an error of the query wait for the fetch that reaches them.
     pub(crate) async fn keep(&mut self) -> Result<(), SqlError> {
         while self.is_reading() {
             self.keep_batch().await?;
@@ -240,8 +279,11 @@ impl Running {
     }
 
     async fn keep_batch(&mut self) -> Result<(), SqlError> {
-        match self.compute().await {
-            Ok(Some(batch)) => self.tape.push(&self.statement, batch).await?,
+        match self.read().await {
+            Ok(Some(batch)) => match &mut self.waiting {
+                Some(waiting) => waiting.push(&self.statement, batch).await?,
+                None => self.tape.push(&self.statement, batch).await?,
+            },
             Ok(None) => {}
             Err(e) if is_transient(&e) => return Err(e),
             Err(_) => {}
@@ -252,17 +294,20 @@ impl Running {
     /// Ends a first fetch. Drivers fetch one row to get a lone result and never come back, so this finds the end of a
     /// function's call. A query that locks rows is not read ahead, because that could wait.
     pub(crate) async fn end_reliance_if_done(&mut self) -> Result<(), SqlError> {
-        if self.statement.planned.writes_by_calls && self.tape.count() == 1 {
+        if self.statement.planned.writes_by_calls && self.tape.count() == 1 && !self.has_calls_left() {
             self.keep_batch().await?;
         }
-        self.reliance.take_if(|_| self.execution.is_none());
+        if !self.is_reading() && !self.has_calls_left() {
+            self.reliance = None;
+        }
         Ok(())
     }
 
-    /// Goes to a row, or behind the last one if there are fewer. Returns whether the row exists.
-    async fn go(&mut self, row: u64) -> Result<bool, SqlError> {
+    /// Goes to a row, or behind the last one if there are fewer. Returns whether the row exists. The fetch takes so many
+    /// `further` rows behind it, whose calls may be made too.
+    async fn go(&mut self, row: u64, further: u64) -> Result<bool, SqlError> {
         while self.tape.count() < row
-            && let Some(batch) = self.compute().await?
+            && let Some(batch) = self.compute((row - self.tape.count()).saturating_add(further)).await?
         {
             if self.scroll.is_none() && self.tape.bytes() > BEHIND_BYTES_MAX {
                 self.scroll = Some(false);
@@ -300,7 +345,7 @@ impl Running {
                 return Ok(given as u64);
             }
             self.skipped += 1;
-            if !self.go(self.at + 1).await? {
+            if !self.go(self.at + 1, 0).await? {
                 return Ok(0);
             }
         }
@@ -308,7 +353,8 @@ impl Running {
 
     /// Passes some rows in one direction, `most` at most, and returns them as the client sees them. `None` at the end.
     pub(crate) async fn next(&mut self, is_forward: bool, most: u64) -> Result<Option<Batch>, SqlError> {
-        if !self.go(if is_forward { self.at + 1 } else { self.at.saturating_sub(1) }).await? {
+        let row = if is_forward { self.at + 1 } else { self.at.saturating_sub(1) };
+        if !self.go(row, most.saturating_sub(1)).await? {
             return Ok(None);
         }
         let most =
@@ -384,7 +430,7 @@ impl Running {
                 left -= passed.len() as u64;
             }
         } else {
-            self.go(row.saturating_sub(1)).await?;
+            self.go(row.saturating_sub(1), 0).await?;
         }
         Ok((true, row.min(1)))
     }

@@ -235,16 +235,17 @@ impl Session {
                     false => Box::pin(self.run_ddl_with_triggers(ddl, plan, sink)).await?,
                 }
             }
-            (other, None) => {
+            (StatementPlan::Explain(explain), None) => {
                 let begun = self.begin(&plan.planned, params).await?;
-                match (other, &call.suspends) {
-                    (StatementPlan::Explain(explain), _) => {
-                        Box::pin(self.run_explain(call, explain, &begun, sink)).await?
-                    }
-                    (_, Some(suspension)) => Box::pin(self.suspend(call, suspension, begun, sink)).await?,
-                    (_, None) => self.run_through_cache(call, begun, sink).await?,
-                }
+                Box::pin(self.run_explain(call, explain, &begun, sink)).await?
             }
+            (_, None) => match &call.suspends {
+                Some(suspension) => Box::pin(self.suspend(call, suspension, params, sink)).await?,
+                None => {
+                    let begun = self.begin(&plan.planned, params).await?;
+                    self.run_through_cache(call, begun, sink).await?
+                }
+            },
         }
         Ok(Flow::Done)
     }
@@ -257,23 +258,29 @@ impl Session {
         sink: &mut dyn ResultSink,
     ) -> Result<(), SqlError> {
         let (plan, rows) = (&call.plan, call.plan.rows.clone().unwrap_or_default());
-        if explain.analyze {
+        let exceeded =
+            |count: usize| call.suspends.as_deref().filter(|limit| count > limit.max_rows as usize);
+        let lines = if explain.analyze {
             let (statement, verdict) = self.explained(plan, explain, outer).await?;
             let analyzed = self.serve(pin!(statement.explain_analyze(explain, verdict))).await?;
-            call.describe(sink);
-            return crate::trips::send_analyzed(
-                &mut self.client,
-                &self.txn,
-                analyzed,
-                rows,
-                outer.present_eval(),
-                sink,
-            );
-        }
-        let lines = match &explain.statement.plan {
-            StatementPlan::Ddl(ddl) => self.explain_ddl(ddl, explain, outer).await?,
-            _ => self.explain_without_running(plan, explain, outer),
+            let lines = call.suspends.is_some().then(|| {
+                analyzed.lines(&meridian_kv_api::trips::so_far(), crate::trips::spans_regions(&self.client))
+            });
+            let Some(lines) = lines.filter(|lines| exceeded(lines.len()).is_some()) else {
+                call.describe(sink);
+                let eval = outer.present_eval();
+                return crate::trips::send_analyzed(&mut self.client, &self.txn, analyzed, rows, eval, sink);
+            };
+            lines
+        } else if let StatementPlan::Ddl(ddl) = &explain.statement.plan {
+            self.explain_ddl(ddl, explain, outer).await?
+        } else {
+            self.explain_without_running(plan, explain, outer)
         };
+        if let Some(suspension) = exceeded(lines.len()) {
+            let lines = lines.iter().map(|line| vec![Datum::from(line.as_str())]).collect();
+            return self.suspend_listing(call, suspension, lines, sink).await;
+        }
         call.describe(sink);
         crate::trips::send_lines(&lines, &rows, outer.present_eval(), sink)
     }

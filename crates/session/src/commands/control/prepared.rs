@@ -3,13 +3,14 @@
 use std::sync::Arc;
 
 use meridian_datum::{CastContext, DataType, SqlError, SqlState, can_cast, cast};
+use meridian_plan::PlannedStatement;
 use meridian_plan::session::ArgumentCalls;
-use meridian_plan::{PlannedStatement, StatementPlan};
 use meridian_services::unattended::write_placeholder;
 
 use crate::api::{Flow, ResultSink, RowDescription};
 use crate::client::Client;
 use crate::protocol::statements::{Prepared, PreparedStatements, duplicate_statement, unknown_statement};
+use crate::run::portal::may_suspend;
 use crate::run::statement::Task;
 use crate::session::Session;
 use crate::txn::journal::{Call, Request};
@@ -137,8 +138,7 @@ impl Session {
             crate::carry::end_work(self).await;
         }
         self.txn.calls.takes_late_locks = false;
-        let suspends =
-            outer.suspends.clone().filter(|_| matches!(plan.planned.plan, StatementPlan::Query(_)));
+        let suspends = outer.suspends.clone().filter(|limit| may_suspend(&plan.planned, limit.max_rows));
         let call = Call { describes: outer.describes, suspends, ..Call::new(plan, params, rows) };
         Box::pin(self.submit(Request::Run(call), sink)).await
     }

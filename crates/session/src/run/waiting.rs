@@ -1,0 +1,70 @@
+//! The rows of a portal that are read, and wait for their [postponed](Postponed) calls until they are fetched.
+
+use std::sync::Arc;
+
+use meridian_datum::{Batch, Datum, SqlError};
+use meridian_exec::routine::Postponed;
+use meridian_exec::{Statement, Tape};
+use meridian_plan::PlannedStatement;
+
+use super::running::batch_of;
+
+/// The calls for one batch end when their rows have this size.
+const BATCH_BYTES_MAX: usize = 1 << 20;
+
+pub(super) struct Waiting {
+    postponed: Postponed,
+    /// The plan of the statements that only make calls.
+    pub(super) planned: Arc<PlannedStatement>,
+    /// Makes the calls: the query's own statement while that reads, and then one for each fetch.
+    pub(super) statement: Arc<Statement>,
+    /// They hold the inputs of the calls.
+    rows: Tape,
+    /// The number of `rows` whose calls are made.
+    done: u64,
+}
+
+impl Waiting {
+    pub(super) fn new(statement: Arc<Statement>, postponed: Postponed) -> Self {
+        // These checks concern the reads of the query, which has passed them.
+        let planned = Arc::new(PlannedStatement {
+            needs: Default::default(),
+            commit_timestamps_read: Vec::new(),
+            ..(*statement.planned).clone()
+        });
+        let rows = Tape::new(&statement);
+        Waiting { postponed, planned, statement, rows, done: 0 }
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.done == self.rows.count()
+    }
+
+    /// Takes the next rows while it is empty.
+    pub(super) fn refill(&mut self, batch: Batch) {
+        self.rows.replace(batch);
+    }
+
+    /// Takes further rows, which the query's `statement` has read.
+    pub(super) async fn push(&mut self, statement: &Statement, batch: Batch) -> Result<(), SqlError> {
+        self.rows.push(statement, batch).await
+    }
+
+    /// Makes the calls for the next rows: at least one, and `most` at most. It must not be empty.
+    pub(super) async fn complete(&mut self, most: u64) -> Result<Batch, SqlError> {
+        self.statement.checkpoint().await?;
+        let (batch, first) = self.rows.find(&self.statement, self.done).await?;
+        let (mut rows, mut bytes) = (Vec::new(), 0);
+        for at in first..batch.len() {
+            let mut row = batch.row(at);
+            self.postponed.complete(&self.statement, &mut row).await?;
+            bytes += row.iter().map(Datum::heap_size).sum::<usize>();
+            rows.push(row);
+            if rows.len() as u64 >= most || bytes >= BATCH_BYTES_MAX {
+                break;
+            }
+        }
+        self.done += rows.len() as u64;
+        batch_of(&self.statement, rows.into_iter())
+    }
+}
