@@ -4,7 +4,8 @@ use meridian_datum::Datum;
 use meridian_plan::Expr;
 use meridian_plan::expr::Subquery;
 
-use super::{Row, Scope, calls};
+use super::awaited::is_call;
+use super::{Row, Scope};
 
 /// The value of an earlier operand with which evaluation goes on towards the subquery.
 #[derive(Clone, Copy)]
@@ -22,14 +23,26 @@ pub(super) struct Guards<'e> {
     pub(super) await_call: bool,
 }
 
+/// `true` if an operand has no value until the calls are made. A call among a subquery's inputs does not count, because
+/// it is made when that subquery is answered.
+fn awaits_call(e: &Expr) -> bool {
+    let mut found = is_call(e);
+    if !matches!(e, Expr::Subquery(_)) {
+        e.for_each_child(&mut |child| found = found || awaits_call(child));
+    }
+    found
+}
+
 impl<'e> Guards<'e> {
     /// The guards of a subquery within `root`, which has nothing volatile.
     pub(super) fn of(root: &'e Expr, subquery: &Subquery) -> Self {
         let mut guards = Guards::default();
         guards.find(root, subquery);
-        guards.await_call = guards.operands.iter().any(|(e, _)| calls(e));
+        guards.await_call = guards.operands.iter().any(|(e, _)| awaits_call(e));
         // Calls are answered after subqueries, and may change the session's settings.
-        guards.operands.retain(|(e, _)| !calls(e) && !e.any(&mut |e| matches!(e, Expr::Session { .. })));
+        guards
+            .operands
+            .retain(|(e, _)| !awaits_call(e) && !e.any(&mut |e| matches!(e, Expr::Session { .. })));
         guards
     }
 
