@@ -65,6 +65,7 @@ impl Statement {
             (number, eval, next) = (number + 1, &link.eval, &link.next);
         }
         later.present.store(number, Ordering::Release);
+        self.subqueries.forget_correlated();
     }
 }
 
@@ -81,31 +82,31 @@ pub(crate) fn depend_on_order(exprs: &[Expr]) -> bool {
         Expr::Call { function, .. } => matches!(function.def.name, "clock_timestamp" | "timeofday"),
         _ => false,
     };
-    let mut may_set = |e: &Expr| match e {
-        Expr::Routine { routine, .. } => routine.desc.volatility == RoutineVolatility::Volatile,
-        _ => is_set_config(e),
-    };
     let mut may_read = |e: &Expr| match e {
         Expr::Cast { from, to, .. } => {
             from.is_string() != to.is_string() || [from, to].contains(&&DataType::TimestampTz)
         }
         Expr::Call { function, args } => function.def.volatility == Volatility::Stable && !args.is_empty(),
         Expr::Session { function, .. } => *function == CatalogFunction::CurrentSetting,
+        Expr::Subquery(_) => true,
         _ => false,
     };
-    // Subqueries are answered before all calls, so that they do not see the writes of a function beside them.
-    let mut may_write = |e: &Expr| matches!(e, Expr::Routine { .. }) && e.is_volatile();
-    if !exprs.iter().any(Expr::is_volatile) || exprs.iter().any(Expr::has_subquery) && has(&mut may_write) {
+    if !exprs.iter().any(Expr::is_volatile) {
         return false;
     }
     match exprs {
         [only] => !is_set_config(only) && has(&mut is_set_config),
         _ => {
             has(&mut is_set_config)
-                || has(&mut may_set) && has(&mut may_read)
+                || has(&mut is_volatile_routine) && has(&mut may_read)
                 || has(&mut may_wait) && has(&mut reads_clock)
         }
     }
+}
+
+/// `true` for a call of a user's function that may change settings.
+pub(crate) fn is_volatile_routine(e: &Expr) -> bool {
+    matches!(e, Expr::Routine { routine, .. } if routine.desc.volatility == RoutineVolatility::Volatile)
 }
 
 pub(crate) fn is_set_config(e: &Expr) -> bool {

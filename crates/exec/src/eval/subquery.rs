@@ -24,6 +24,7 @@ use super::guards::Guards;
 use super::membership::{ArrayCache, is_membership};
 use super::{Row, Scope};
 use crate::context::{Ctx, Statement};
+use crate::later_formats::is_volatile_routine;
 use crate::ops;
 
 shortcut! {
@@ -186,6 +187,11 @@ impl SubqueryCache {
         }
     }
 
+    /// Drops the answers of correlated subqueries, because a setting that they have read may have changed.
+    pub(crate) fn forget_correlated(&self) {
+        self.values.lock().clear();
+    }
+
     /// Drops the transient answers, except for those of the `earlier` subqueries.
     fn forget_since(&self, earlier: &HashSet<usize>) {
         let stale: HashSet<usize> = self.transient.lock().extract_if(|of| !earlier.contains(of)).collect();
@@ -291,19 +297,22 @@ impl<'e> Asked<'e> {
         let mut asked = Asked::default();
         for e in exprs {
             let before = asked.subqueries.len();
-            if asked.look(e) {
+            let has_calls = asked.look(e);
+            if has_calls {
                 asked.calls.push(e);
             }
-            if (1..=GUARDED_MAX).contains(&(asked.subqueries.len() - before)) && !e.is_volatile() {
-                asked.subqueries[before..].iter_mut().for_each(|(s, guards)| *guards = Guards::of(e, s));
+            let own = &mut asked.subqueries[before..];
+            if own.is_empty() {
+                continue;
+            }
+            if !e.is_volatile() && own.len() <= GUARDED_MAX {
+                own.iter_mut().for_each(|(s, guards)| *guards = Guards::of(e, s));
+            } else if has_calls && e.any(&mut is_volatile_routine) {
+                // The function may change a setting that the subqueries read.
+                own.iter_mut().for_each(|(_, guards)| guards.await_call = true);
             }
         }
-        // A volatile call might write what the subquery reads.
-        let may_write =
-            |e: &Expr| e.is_volatile() || e.any(&mut |e| matches!(e, Expr::Subquery(s) if s.is_volatile));
-        if asked.subqueries.iter().any(|(_, guards)| guards.await_call)
-            && !asked.calls.iter().any(|e| may_write(e))
-        {
+        if asked.subqueries.iter().any(|(_, guards)| guards.await_call) {
             let waits = |s: &Subquery, guards: &Guards<'_>| guards.await_call && inputs_of(s).is_empty();
             asked.postponed =
                 asked.subqueries.iter().filter(|(s, guards)| waits(s, guards)).map(|(s, _)| *s).collect();
