@@ -106,7 +106,11 @@ similar_escape
 
 -- The overloads for other types have code of their own, and are found first.
 overlaps
-    SELECT (date '2000-01-01' + $1, date '2000-01-01' + $2) OVERLAPS (date '2000-01-01' + $3, date '2000-01-01' + $4)
+    SELECT CASE
+        WHEN least($1, $2) < least($3, $4) AND least($3, $4) < greatest($1, $2) THEN true
+        WHEN least($3, $4) < least($1, $2) AND least($1, $2) < greatest($3, $4) THEN true
+        WHEN num_nulls($1, $2, $3, $4) = 0 THEN least($1, $2) = least($3, $4)
+    END
 
 pg_encoding_max_length
     SELECT CASE
