@@ -60,7 +60,7 @@ pub fn parse_text(ctx: &EvalContext, text: &str, data_type: &DataType) -> Result
         DataType::Plain(t) => t.read(ctx, text)?,
         DataType::Jsonb => Datum::Jsonb(Jsonb::parse(text)?),
         DataType::JsonPath => parse_path(text)?,
-        DataType::Oid => Datum::Int(parse_oid(text, "oid")?),
+        DataType::Oid => Datum::Int(parse_oid(ctx, text, "oid")?),
         DataType::RegClass
         | DataType::RegProc
         | DataType::RegNamespace
@@ -71,7 +71,7 @@ pub fn parse_text(ctx: &EvalContext, text: &str, data_type: &DataType) -> Result
         | DataType::RegCollation
         | DataType::RegType => match &ctx.names {
             Some(names) => Datum::Int(names.oid(text, data_type)?.into()),
-            None => parse_reg(text, data_type)?,
+            None => parse_reg(ctx, text, data_type)?,
         },
         DataType::Int2Vector => Datum::Array(parse_vector(ctx, text, DataType::Int2)?),
         DataType::OidVector => Datum::Array(parse_vector(ctx, text, DataType::Oid)?),
@@ -145,13 +145,20 @@ fn parse_numeric(text: &str) -> Result<Decimal> {
     })
 }
 
-fn parse_oid(text: &str, type_name: &str) -> Result<i64> {
+/// Under version 18, a leading `0x` makes the number hexadecimal, and a leading zero octal.
+fn parse_oid(ctx: &EvalContext, text: &str, type_name: &str) -> Result<i64> {
     let trimmed = text.trim_matches(blank);
     let digits = trimmed.strip_prefix(['-', '+']).unwrap_or(trimmed);
-    if digits.is_empty() || !digits.bytes().all(|b| b.is_ascii_digit()) {
+    let (digits, radix) = match digits.as_bytes() {
+        [b'0', b'x' | b'X', ..] if ctx.postgres_version().is_18() => (&digits[2..], 16),
+        [b'0', _, ..] if ctx.postgres_version().is_18() => (digits, 8),
+        _ => (digits, 10),
+    };
+    if digits.is_empty() || !digits.chars().all(|c| c.is_digit(radix)) {
         return Err(SqlError::invalid_text(type_name, text));
     }
-    match trimmed.parse::<i64>() {
+    let sign = if trimmed.starts_with('-') { -1 } else { 1 };
+    match i64::from_str_radix(digits, radix).map(|v| sign * v) {
         Ok(v) if (0..=i64::from(u32::MAX)).contains(&v) => Ok(v),
         // As strtoul has it: a negative number wraps.
         Ok(v) if (i64::from(i32::MIN)..0).contains(&v) => Ok(i64::from(v as u32)),
@@ -160,12 +167,12 @@ fn parse_oid(text: &str, type_name: &str) -> Result<i64> {
 }
 
 /// Names of objects need a catalog, so only their numbers are read here; types are known without one.
-fn parse_reg(text: &str, data_type: &DataType) -> Result<Datum> {
+fn parse_reg(ctx: &EvalContext, text: &str, data_type: &DataType) -> Result<Datum> {
     if text == "-" {
         return Ok(Datum::Int(0));
     }
     if text.bytes().all(|b| b.is_ascii_digit()) && !text.is_empty() {
-        return parse_oid(text, data_type.info().sql_name).map(Datum::Int);
+        return parse_oid(ctx, text, data_type.info().sql_name).map(Datum::Int);
     }
     if *data_type != DataType::RegType {
         return Err(SqlError::unsupported(format!("a name as constant of type {data_type} in this place")));

@@ -6,7 +6,7 @@ use meridian_catalog::{
 };
 use meridian_datum::commit_timestamp;
 use meridian_datum::plain::text_search::SearchKind;
-use meridian_datum::{DataType, Datum, PostgresVersion, Result, SqlError, SqlState};
+use meridian_datum::{DataType, Datum, EvalContext, PostgresVersion, Result, SqlError, SqlState, parse_text};
 
 use super::session::effective_path;
 use super::{CatalogFunction, Scope, SessionInfo, signed, visible};
@@ -318,10 +318,8 @@ impl Names<'_> {
             return Ok(Some(0));
         }
         if !text.is_empty() && text.bytes().all(|b| b.is_ascii_digit()) {
-            return match text.parse() {
-                Ok(oid) => Ok(Some(oid)),
-                Err(_) => Err(SqlError::literal_out_of_range(text, "oid")),
-            };
+            let eval = EvalContext::default().with_postgres_version(self.version);
+            return Ok(parse_text(&eval, text, &DataType::Oid)?.expect_int().map(|oid| oid as u32));
         }
         if *to == DataType::RegType
             && let Some(array) = with_brackets(text)
