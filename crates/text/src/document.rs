@@ -2,6 +2,7 @@
 
 use std::borrow::Cow;
 
+use crate::edition::Edition;
 use crate::error::{Result, too_large};
 
 /// The last position. All that stands behind it counts as standing there.
@@ -229,20 +230,28 @@ impl<'a> Document<'a> {
         self
     }
 
-    /// This document with another one behind it.
+    /// This document with another one behind it. Of a lexeme's occurrences that reach the last position, the first stays.
     ///
     /// # Errors
     /// Both together may be too large.
-    pub fn followed_by(self, other: Document<'_>) -> Result<Document<'static>> {
+    pub fn followed_by(self, other: Document<'_>, edition: Edition) -> Result<Document<'static>> {
         let places = self.entries.iter().flat_map(|e| e.positions.iter()).map(|p| p.place);
         let shift = usize::from(places.max().unwrap_or(0));
         let mut words = Vec::with_capacity(self.entries.len() + other.entries.len());
-        for entry in self.entries {
-            words.push((entry.word.into_owned(), entry.positions.iter().collect()));
-        }
         for entry in other.entries {
             let moved = entry.positions.iter().map(|p| Position::new(usize::from(p.place) + shift, p.weight));
-            words.push((entry.word.into_owned(), moved.collect()));
+            let mut moved: Vec<Position> = moved.collect();
+            if edition == Edition::Current && moved.last().is_some_and(|p| p.place == POSITION_MAX) {
+                let is_full = |at: usize| self.entries[at].positions.iter().any(|p| p.place == POSITION_MAX);
+                moved.dedup_by_key(|p| p.place);
+                if self.find(&entry.word).is_ok_and(is_full) {
+                    moved.clear();
+                }
+            }
+            words.push((entry.word.into_owned(), moved));
+        }
+        for entry in self.entries {
+            words.push((entry.word.into_owned(), entry.positions.iter().collect()));
         }
         Document::of_words(words)
     }

@@ -5,6 +5,7 @@
 pub enum Edition {
     /// The rules before cluster version 6: other marks, the libraries' stems as they are, and lexemes of any length.
     /// The options of a headline have no `E'...'`, and halve backslashes in double quotes too.
+    /// Joined documents keep the greatest weight at the last position.
     Earlier,
     Current,
 }

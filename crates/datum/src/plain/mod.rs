@@ -278,6 +278,7 @@ pub(crate) static EARLIER: &[&[FunctionDef]] = &[
     intarray::EARLIER,
     ltree::EARLIER,
     money::EARLIER,
+    search::EARLIER_DOCUMENTS,
     search::words::EARLIER[0],
     search::words::EARLIER[1],
     vector::EARLIER,

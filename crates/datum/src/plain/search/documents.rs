@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use meridian_text::{Collector, Document, Position, Weight};
+use meridian_text::{Collector, Document, Edition, Position, Weight};
 
 use super::*;
 use crate::array::ArrayValue;
@@ -141,11 +141,16 @@ pub(in crate::plain) const FUNCTIONS: &[FunctionDef] = &[
         Ok(document_value(&document(&a[0]).without(is_meant)))
     }),
     def("ts_filter", &[V, InternalCharArray], V, |_, a| filtered(a)),
-    def("tsvector_concat", &[V, V], V, |_, a| joined(a)),
+    def("tsvector_concat", &[V, V], V, |_, a| joined(a, Edition::Current)),
 ];
 
-fn joined(a: &[Datum]) -> Result<Datum> {
-    document(&a[0]).followed_by(document(&a[1])).map(|d| document_value(&d)).map_err(sql_error)
+pub(in crate::plain) const EARLIER: &[FunctionDef] = &[
+    def("tsvector_concat", &[V, V], V, |_, a| joined(a, Edition::Earlier)),
+    def("||", &[V, V], V, |_, a| joined(a, Edition::Earlier)),
+];
+
+fn joined(a: &[Datum], edition: Edition) -> Result<Datum> {
+    document(&a[0]).followed_by(document(&a[1]), edition).map(|d| document_value(&d)).map_err(sql_error)
 }
 
 fn matches(document: &Datum, query: &Datum) -> Result<Datum> {
@@ -163,5 +168,5 @@ pub(in crate::plain) const OPERATORS: &[FunctionDef] = &[
     def("@@", &[Q, V], Bool, |_, a| matches(&a[1], &a[0])),
     def("@@@", &[V, Q], Bool, |_, a| matches(&a[0], &a[1])),
     def("@@@", &[Q, V], Bool, |_, a| matches(&a[1], &a[0])),
-    def("||", &[V, V], V, |_, a| joined(a)),
+    def("||", &[V, V], V, |_, a| joined(a, Edition::Current)),
 ];

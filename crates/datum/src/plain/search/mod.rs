@@ -21,7 +21,9 @@ use crate::state::SqlState;
 use crate::types::{TypeCategory, TypeInfo};
 
 use defined::{Configuration, Dictionary, SearchKind, UNACCENT, config, own_config};
-pub(super) use documents::{FUNCTIONS as DOCUMENT_FUNCTIONS, OPERATORS as DOCUMENT_OPERATORS};
+pub(super) use documents::{
+    EARLIER as EARLIER_DOCUMENTS, FUNCTIONS as DOCUMENT_FUNCTIONS, OPERATORS as DOCUMENT_OPERATORS,
+};
 pub(super) use queries::{FUNCTIONS as QUERY_FUNCTIONS, OPERATORS as QUERY_OPERATORS};
 pub(crate) use sets::FUNCTIONS as SETS;
 
