@@ -124,6 +124,11 @@ async fn further_types_keep_their_results_until_all_nodes_agree() {
         ("trim_array('[1:1][4:4]={{1}}'::int[], 0)", "[1:1][4:4]={{1}}", "{{1}}"),
         ("abbrev('2001:db8::/32'::cidr)", "2001:db8::/32", "2001:db8/32"),
         ("'a:16383B'::tsvector || 'a:1A'", "'a':16383A", "'a':16383B"),
+        (
+            "xpath_exists('id(\"x\")', '<!DOCTYPE e [<!ATTLIST e k ID #IMPLIED>]><e k=\"x\"/>')",
+            "false",
+            "true",
+        ),
         ("cash_words(105::money) like '%hundred and%'", "false", "true"),
         ("l2_normalize('[1e-30]'::vector)", "[0]", "[1]"),
         ("split_part('a'::citext, '@', 2) is null", "false", "true"),

@@ -143,7 +143,7 @@ impl<'t, 'n> Context<'t, 'n> {
         // A function copies its texts, and its result may be as long again.
         reserve(args.iter().map(|arg| if let Value::String(text) = arg { 2 * text.len() } else { 0 }).sum());
         match (&call.name.prefix, call.name.local.as_str(), args.as_slice()) {
-            (None, "id", [ids]) => Ok(Value::NodeSet(with_ids(self.node.tree.root(), ids))),
+            (None, "id", [ids]) => Ok(Value::NodeSet(with_ids(self.node.tree.root(), ids, self.rules))),
             (None, "translate", [text, from, to]) => Ok(Value::String(translate(
                 &self.rules.text(text),
                 &self.rules.text(from),
@@ -309,14 +309,21 @@ fn translate(text: &str, from: &str, to: &str) -> String {
 }
 
 /// The first element for each word of `ids`.
-fn with_ids<'t>(root: Node<'t>, ids: &Value<'t>) -> Vec<Node<'t>> {
+fn with_ids<'t>(root: Node<'t>, ids: &Value<'t>, rules: Numbers) -> Vec<Node<'t>> {
+    let declared = if rules == Numbers::Postgres { super::ids::declared(root.tree) } else { HashMap::new() };
     let mut wanted: HashSet<String> = HashSet::new();
     for text in texts(ids) {
         wanted.extend(text.split_ascii_whitespace().inspect(|_| tick(64)).map(str::to_owned));
     }
     xpath_eval::descendant(root)
         .filter(|node| {
-            node.attributes().any(|own| own.is_id_attribute() && wanted.remove(&own.string_value()))
+            node.attributes().any(|own| {
+                let names = (node.record().name.as_str(), own.record().name.as_str());
+                if declared.get(&names) == Some(&true) {
+                    return wanted.remove(own.string_value().trim_matches(' '));
+                }
+                own.is_id_attribute() && wanted.remove(&own.string_value())
+            })
         })
         .collect()
 }

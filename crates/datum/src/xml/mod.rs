@@ -8,6 +8,7 @@
 mod build;
 mod declaration;
 mod evaluate;
+mod ids;
 mod number;
 mod path;
 mod read;
