@@ -110,11 +110,23 @@ pub fn open_path(snapshot: &CatalogSnapshot, session: &dyn SessionInfo) -> Vec<S
 
 /// The open search path with `$user` replaced, without schemas that do not exist.
 pub(crate) fn effective_path(snapshot: &CatalogSnapshot, session: &dyn SessionInfo) -> Vec<String> {
+    existing_path(snapshot, session, false)
+}
+
+/// With `has_temporary`, `pg_temp` counts too. Before the session has that schema it counts only in the first place,
+/// where CREATE would make it, and keeps its alias.
+fn existing_path(snapshot: &CatalogSnapshot, session: &dyn SessionInfo, has_temporary: bool) -> Vec<String> {
     let user = session.user();
     let mut path: Vec<String> = Vec::new();
     for entry in open_path(snapshot, session) {
         let name = if entry == "$user" { user.clone().into_owned() } else { entry };
-        if snapshot.has_schema(session.database(), &name) && !path.contains(&name) {
+        let found = if has_temporary && name == "pg_temp" {
+            let own = snapshot.schema_by_id(meridian_catalog::SchemaId::TEMPORARY);
+            own.map(|own| own.name.clone()).or(path.is_empty().then_some(name))
+        } else {
+            snapshot.has_schema(session.database(), &name).then_some(name)
+        };
+        if let Some(name) = found.filter(|name| !path.contains(name)) {
             path.push(name);
         }
     }
@@ -169,15 +181,15 @@ pub(super) fn evaluate(function: CatalogFunction, args: &[Datum], scope: Scope<'
             }
             args[0].clone()
         }
-        F::CurrentSchema => effective_path(scope.snapshot, session).into_iter().next().into(),
+        F::CurrentSchema => existing_path(scope.snapshot, session, true).into_iter().next().into(),
         F::CurrentSchemas => {
-            let mut path = effective_path(scope.snapshot, session);
+            let mut path = existing_path(scope.snapshot, session, true);
             if args[0].expect_bool() == Some(true) && !path.iter().any(|s| s == "pg_catalog") {
                 path.insert(0, "pg_catalog".to_owned());
             }
             if let Some(temporary) = scope.snapshot.schema_by_id(meridian_catalog::SchemaId::TEMPORARY)
                 && args[0].expect_bool() == Some(true)
-                && !path.iter().any(|s| s == "pg_temp" || *s == temporary.name)
+                && !path.contains(&temporary.name)
             {
                 path.insert(0, temporary.name.clone());
             }
