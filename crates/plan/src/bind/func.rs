@@ -240,7 +240,8 @@ impl Binder<'_> {
         if let ("pg_typeof", [value]) = (call.name.as_str(), call.args.as_slice())
             && let Some(domain) = self.domain_of(value)
         {
-            return Ok(Expr::Const(Datum::Int(i64::from(domain.oid())), DataType::RegType));
+            let oid = domain.oid();
+            return self.type_of(args.swap_remove(0).0, oid);
         }
         if let Some(e) = self.stamps_call(&call, &args, cx.scope)? {
             return Ok(e);
@@ -300,7 +301,7 @@ impl Binder<'_> {
             return self.json_call(name, args, at);
         }
         if let ("pg_typeof", [value]) = (name, args.as_slice()) {
-            return Ok(Expr::Const(Datum::Int(i64::from(value.ty().oid())), DataType::RegType));
+            return self.type_of(value.clone(), value.ty().oid());
         }
         if let ("pg_collation_for", [value]) = (name, args.as_slice()) {
             return self.collation_for(value);
@@ -436,6 +437,21 @@ impl Binder<'_> {
                 self.call_defined_in_sql(name, &args, at)?.ok_or_else(|| e.at(at))
             }
         }
+    }
+
+    /// `pg_typeof` of a value with this type. The value is computed for its effects and errors, except in stored SQL,
+    /// where earlier releases have accepted any argument, such as a column that is not grouped.
+    fn type_of(&mut self, value: Expr, oid: u32) -> Result<Expr> {
+        let ty = Expr::Const(Datum::Int(i64::from(oid)), DataType::RegType);
+        let is_stored = self.findings.is_some() || self.resolver.reads_stored_text();
+        if is_stored || (value.is_total() && value.may_drop()) {
+            return Ok(ty);
+        }
+        // Unlike IS NULL, a call computes all fields of a row.
+        let value = self.settle(value)?;
+        let nulls = self.call(lookup_function("num_nulls", &[value.ty()])?, vec![value], 0)?;
+        let branches = vec![(Expr::IsNull { input: Box::new(nulls), negated: false }, ty.clone())];
+        Ok(Expr::Case { branches, otherwise: Box::new(ty), ty: DataType::RegType })
     }
 
     /// `CURRENT_DATE` and its kin, which are calls without parentheses.
