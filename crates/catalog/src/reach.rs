@@ -45,6 +45,8 @@ pub struct Reach {
     changes_transaction: bool,
     /// One of the routines is volatile, and has a statement that writes or locks rows.
     has_writes: bool,
+    /// One of the routines may send a notification.
+    notifies: bool,
     /// One of the routines looks at the values that its session has drawn, or changes a counter or a setting.
     pub shares_session_state: bool,
 }
@@ -127,9 +129,7 @@ fn escape_string_length(text: &str) -> usize {
 
 /// `true` if a body has the key words of a statement that writes or locks rows. Strings count only beside EXECUTE.
 fn has_writes(body: &str) -> bool {
-    let is_dynamic = words_in(&code_of(body, false)).any(|word| word == "execute");
-    let code = code_of(body, is_dynamic);
-    let words: Vec<String> = words_in(&code).filter(|word| !word.is_empty()).collect();
+    let words = words_of_statements(body);
     (1..words.len()).any(|next| match (words[next - 1].as_str(), words[next].as_str()) {
         ("insert" | "merge", "into") | ("delete", "from") | ("for", "update" | "share") | ("truncate", _) => {
             true
@@ -140,6 +140,17 @@ fn has_writes(body: &str) -> bool {
         ("update", _) => words[next..].iter().take(6).any(|word| word == "set"),
         _ => false,
     })
+}
+
+fn notifies(body: &str) -> bool {
+    words_of_statements(body).iter().any(|word| matches!(word.as_str(), "notify" | "pg_notify"))
+}
+
+/// The words of a body's code, and those of its strings if it may run them.
+fn words_of_statements(body: &str) -> Vec<String> {
+    let is_dynamic = words_in(&code_of(body, false)).any(|word| word == "execute");
+    let code = code_of(body, is_dynamic);
+    words_in(&code).filter(|word| !word.is_empty()).collect()
 }
 
 impl CatalogSnapshot {
@@ -164,10 +175,11 @@ impl CatalogSnapshot {
         all
     }
 
-    /// `true` if the routine may write, or read a temporary relation. A job's read-only snapshot allows neither.
+    /// `true` if the routine may write, notify, or read a temporary relation. A job's snapshot allows none of these.
     pub fn needs_session(&self, routine: ObjectId) -> bool {
         let reach = self.reach(routine);
         reach.has_writes
+            || reach.notifies
             || reach.tables().any(|id| id.is_temporary())
             || reach.definitions.iter().any(|id| id.is_temporary())
             || reach.is_dynamic && self.ids_from(crate::temporary::FIRST_TEMPORARY_OID).next().is_some()
@@ -266,6 +278,7 @@ impl CatalogSnapshot {
             reach.is_volatile |= routine.volatility == RoutineVolatility::Volatile;
             reach.has_writes |=
                 routine.volatility == RoutineVolatility::Volatile && has_writes(&routine.body);
+            reach.notifies |= notifies(&routine.body);
             self.note_names(&routine.body, &mut reach, &mut open);
         }
         reach

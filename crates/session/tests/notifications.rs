@@ -64,3 +64,31 @@ async fn a_listen_during_an_outage_outlives_the_lost_place_of_its_node() {
     assert_eq!(listener.notifications().await.len(), 1);
     delivery.abort();
 }
+
+#[tokio::test(start_paused = true)]
+async fn the_functions_of_alter_table_notify() {
+    let world = World::new().await;
+    let delivery =
+        tokio::spawn(world.factory.services().clone().deliver_notifications(std::future::pending()));
+    let (mut listener, mut sender) = (world.session().await, world.session().await);
+    assert_eq!(run_block(&mut listener, "listen c").await, "LISTEN\n");
+    for sql in [
+        "create table t (n int)",
+        "insert into t values (1)",
+        "create function told() returns int language plpgsql as 'begin notify c; return 1; end'",
+    ] {
+        let out = run_block(&mut sender, sql).await;
+        assert!(!out.contains("ERROR"), "{out}");
+    }
+    for action in [
+        "add a int default told()",
+        "alter n type text using pg_notify('c', '')::text",
+        "add check (told() = 1)",
+    ] {
+        let out = run_block(&mut sender, &format!("alter table t {action}")).await;
+        assert!(!out.contains("ERROR"), "{out}");
+        tokio::time::timeout(Duration::from_secs(60), listener.notified()).await.expect(action);
+        assert_eq!(listener.notifications().await.len(), 1, "{action}");
+    }
+    delivery.abort();
+}

@@ -5,6 +5,7 @@ use meridian_catalog::{
     SchemaId, SequenceDesc, TableDesc, TableId, TableRef, Timing, quote_ident,
 };
 use meridian_datum::DataType;
+use meridian_introspection::CatalogFunction;
 
 use super::{Dropped, NewCheck, NewColumn, NewForeignKey, NewIndex, NewRowRegion};
 use crate::expr::{DomainRules, Expr};
@@ -377,8 +378,8 @@ impl AlterAction {
         matches!(self, AlterAction::AddColumn { column, default: Some(_) } if column.sequence.is_some())
     }
 
-    /// `true` if its work on rows calls a function that may write, or read the session's temporary relations. Only the
-    /// session's own transaction can run that.
+    /// `true` if its work on rows calls a function that may write, notify, or read the session's temporary relations.
+    /// Only the session's own transaction can run that.
     pub fn needs_session(&self, catalog: &CatalogSnapshot) -> bool {
         match self {
             AlterAction::AddColumn { default: Some(e), .. }
@@ -425,6 +426,7 @@ fn is_of_session(e: &Expr) -> bool {
 
 fn needs_session(e: &Expr, catalog: &CatalogSnapshot) -> bool {
     e.any(&mut |e| match e {
+        Expr::Session { function: CatalogFunction::Notify, .. } => true,
         Expr::Routine { routine, .. } => catalog.needs_session(routine.desc.head.id),
         Expr::Domain { rules, .. } => has_check(rules, &|check| needs_session(check, catalog)),
         _ => false,
