@@ -33,3 +33,9 @@ pub fn interleave_name(table: &TableDesc) -> String {
 pub fn key_trigger_oids(key: u32) -> [u32; 4] {
     [0, 1, 2, 3].map(|number: u8| derived_oid("key trigger", &[&key.to_be_bytes(), &[number]]))
 }
+
+/// The oid and the name of the TOAST table that shows a table's `toast.` parameters. `None` if it has no such parameter.
+pub fn toast_table(table: &TableDesc) -> Option<(u32, String)> {
+    let has_some = table.storage_parameters.iter().any(|(name, _)| name.starts_with("toast."));
+    has_some.then(|| (derived_oid("toast", &[&table.id.0.to_be_bytes()]), format!("pg_toast_{}", table.id.0)))
+}

@@ -96,6 +96,7 @@ pub(crate) fn of_table(table: &TableDesc) -> Vec<u32> {
     let successor = table.successor.as_ref().and_then(|successor| successor.table.family());
     entries.extend(table.family().into_iter().chain(successor).map(|family| family.id.0));
     entries.extend(table.family().map(|_| of_any_family()));
+    entries.extend(crate::toast_table(table).into_iter().flat_map(|(oid, name)| [oid, of_name(&name)]));
     if table.materialized.is_some() {
         entries.push(rule_oid(table.id.into()));
     }

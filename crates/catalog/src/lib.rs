@@ -100,7 +100,7 @@ pub use barrier::{Barred, Harm};
 pub use cache::{CatalogCache, CatalogGuard, CommitPermit, Licence, Refresh, Reinstate, SchemaLease};
 pub use cron::{Cron, PG_CRON};
 pub use derived_oids::{
-    default_oid, interleave_name, interleave_oid, key_trigger_oids, primary_key_oid, rule_oid,
+    default_oid, interleave_name, interleave_oid, key_trigger_oids, primary_key_oid, rule_oid, toast_table,
 };
 pub use descriptor::{
     CheckDesc, ColumnDesc, DatabaseDesc, Direction, Excluded, ExpressionDesc, Identity, IndexColumn,

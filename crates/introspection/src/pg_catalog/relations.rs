@@ -3,7 +3,7 @@
 use meridian_catalog::objects::is_listed;
 use meridian_catalog::{
     AccessMethod, CatalogSnapshot, ColumnDesc, ColumnId, Direction, Hint, Identity, IndexColumn, IndexDesc,
-    IndexState, Part, Reference, TableDesc, TableId, TableRef, VirtualTable, default_oid,
+    IndexState, Part, Reference, TableDesc, TableId, TableRef, VirtualTable, default_oid, toast_table,
 };
 use meridian_datum::{DataType, Datum, EvalContext, to_text};
 
@@ -15,6 +15,9 @@ use crate::functions::{index_def, shown_text};
 
 /// The access method of tables.
 pub(super) const HEAP: u32 = 2;
+
+/// PostgreSQL's schema of TOAST tables.
+const PG_TOAST: u32 = 99;
 
 /// What a query of a sequence yields.
 pub const SEQUENCE_COLUMNS: [(&str, DataType); 3] =
@@ -52,7 +55,7 @@ fn persistence(table: &TableDesc) -> Datum {
     })
 }
 
-/// `reloptions`. Those that begin with `toast.` belong to another relation, which PostgreSQL does not list here either.
+/// `reloptions`. Those that begin with `toast.` belong to the row of the TOAST table.
 fn options(parameters: &[(String, String)]) -> Datum {
     // A dump with the marks of a running change could not be restored.
     let is_hidden =
@@ -110,6 +113,32 @@ pub(super) fn pg_class(ctx: Context<'_>, table: &VirtualTable) -> Rows {
         ]);
         if t.materialized.is_some() {
             rows.fill(table, "relhasrules", [flag(true)]);
+        }
+        // No value lies in a TOAST table, but dumps take the parameters from its row.
+        if let Some((id, name)) = toast_table(t) {
+            let own = t
+                .storage_parameters
+                .iter()
+                .filter_map(|(name, value)| Some((name.strip_prefix("toast.")?.to_owned(), value.clone())));
+            rows.fill(table, "reltoastrelid", [oid(id)]);
+            rows.push([
+                oid(id),
+                text(name.as_str()),
+                oid(PG_TOAST),
+                oid(owner),
+                oid(HEAP),
+                oid(id),
+                Datum::Float4(-1.0),
+                flag(false),
+                persistence(t),
+                text("t"),
+                int(0),
+                int(0),
+                flag(false),
+                flag(true),
+                text("n"),
+                options(&own.collect::<Vec<_>>()),
+            ]);
         }
         for i in listed(t) {
             rows.push([
