@@ -665,7 +665,7 @@ impl DdlBinder<'_> {
                 return Err(if has_remedy { e.with_hint(hint) } else { e });
             }
             ColumnChange::SetDefault(value) => {
-                let default = self.default_text(value, &d.columns[column])?;
+                let default = self.storing_if(true, |b| b.default_text(value, &d.columns[column]))?;
                 d.columns[column].default.clone_from(&default);
                 out.push(AlterAction::SetDefault { column, default });
             }

@@ -72,8 +72,11 @@ impl DdlBinder<'_> {
                         format!("system column \"{name}\" reference in check constraint is invalid");
                     return Err(SqlError::new(SqlState::INVALID_COLUMN_REFERENCE, message));
                 }
-                let condition = self.with_cases(condition, |b| b.row_condition(condition, d))?;
-                self.check(name, &condition, not_valid, c.enforced, d)?;
+                let bind = |ddl: &mut Self| {
+                    let condition = ddl.with_cases(condition, |b| b.row_condition(condition, d))?;
+                    ddl.check(name, &condition, not_valid, c.enforced, d)
+                };
+                self.storing_if(not_valid || !c.enforced, bind)?;
                 // Nodes of the last release accept the clause, but could not read the hint.
                 if *no_inherit && self.ctx.snapshot.has(Gate::Catalog3) {
                     let name = d.checks.last().expect("it was just defined").name.clone();
@@ -82,7 +85,8 @@ impl DdlBinder<'_> {
                 Ok(())
             }
             ConstraintKind::InheritedCheck(text) => {
-                let bound = self.with_binder(|b| b.stored_check(text, d))?;
+                let bind = |ddl: &mut Self| ddl.with_binder(|b| b.stored_check(text, d));
+                let bound = self.storing_if(not_valid || !c.enforced, bind)?;
                 Self::add_check(name, (text.clone(), bound), not_valid, c.enforced, d)
             }
             ConstraintKind::ForeignKey(key) => self.foreign_key(key, c, not_valid, d),

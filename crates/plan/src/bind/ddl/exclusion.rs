@@ -95,7 +95,8 @@ impl DdlBinder<'_> {
         let storing = plain_columns(&c.include, d)?;
         names.extend(storing.iter().map(|o| d.columns[*o].name.clone()));
         let name = self.constraint_name(name, &names, "excl", d)?;
-        let predicate = c.predicate.as_ref().map(|e| self.index_predicate(e, d)).transpose()?;
+        let predicate =
+            c.predicate.as_ref().map(|e| self.executing(|b| b.index_predicate(e, d))).transpose()?;
         let settings = self.index_settings(&expressions, predicate.as_deref(), d)?;
         d.indexes.push(NewIndex {
             name,

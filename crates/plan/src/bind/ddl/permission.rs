@@ -11,6 +11,7 @@ use meridian_datum::{DataType, Result, SqlError, SqlState};
 use super::DdlBinder;
 use crate::bind::definition::Definition;
 use crate::ddl::{AlterAction, Ddl, NewForeignKey};
+use crate::needs::Need;
 use crate::partition::DEFAULT_PARTITION_CHECK;
 
 /// The types of an object's columns, parameters and result. Its statement need not name them.
@@ -56,6 +57,34 @@ impl DdlBinder<'_> {
         }
         let (kind, name, _) = snapshot.owned(id).unwrap_or_default();
         Err(permission_denied(kind, name))
+    }
+
+    /// Binds an expression. If the statement only stores it, whoever runs it later needs the privileges instead.
+    pub(super) fn storing_if<T>(
+        &mut self,
+        only_stores: bool,
+        bind: impl FnOnce(&mut Self) -> Result<T>,
+    ) -> Result<T> {
+        let before = self.effects.needs.len();
+        let bound = bind(self);
+        if only_stores {
+            self.effects.needs.truncate(before);
+        }
+        bound
+    }
+
+    /// Binds an expression whose functions need EXECUTE even if the statement [only stores SQL](only_stores_sql).
+    pub(super) fn executing<T>(&mut self, bind: impl FnOnce(&mut Self) -> Result<T>) -> Result<T> {
+        let before = self.effects.needs.len();
+        let bound = bind(self)?;
+        for need in &self.effects.needs[before..] {
+            if let Need::On(function, wanted) = need
+                && *wanted == Privileges::EXECUTE
+            {
+                self.may_use(*function, Privileges::EXECUTE)?;
+            }
+        }
+        Ok(bound)
     }
 
     /// Refuses a definition with a type that the role may not use: one that the statement names, or one of a new column
