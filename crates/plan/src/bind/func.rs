@@ -241,7 +241,7 @@ impl Binder<'_> {
             && let Some(domain) = self.domain_of(value)
         {
             let oid = domain.oid();
-            return self.type_of(args.swap_remove(0).0, oid);
+            return self.typeof_call(args.swap_remove(0).0, oid);
         }
         if let Some(e) = self.stamps_call(&call, &args, cx.scope)? {
             return Ok(e);
@@ -301,7 +301,7 @@ impl Binder<'_> {
             return self.json_call(name, args, at);
         }
         if let ("pg_typeof", [value]) = (name, args.as_slice()) {
-            return self.type_of(value.clone(), value.ty().oid());
+            return self.typeof_call(value.clone(), value.ty().oid());
         }
         if let ("pg_collation_for", [value]) = (name, args.as_slice()) {
             return self.collation_for(value);
@@ -441,7 +441,7 @@ impl Binder<'_> {
 
     /// `pg_typeof` of a value with this type. The value is computed for its effects and errors, except in stored SQL,
     /// where earlier releases have accepted any argument, such as a column that is not grouped.
-    fn type_of(&mut self, value: Expr, oid: u32) -> Result<Expr> {
+    fn typeof_call(&mut self, value: Expr, oid: u32) -> Result<Expr> {
         let ty = Expr::Const(Datum::Int(i64::from(oid)), DataType::RegType);
         let is_stored = self.findings.is_some() || self.resolver.reads_stored_text();
         if is_stored || (value.is_total() && value.may_drop()) {
