@@ -164,11 +164,17 @@ impl Binder<'_> {
             (left.len() > 1 && matches!(symbol, "<" | "<=" | ">" | ">="), Vec::new());
         let mut is_equality = symbol == "=";
         for ((l, id), c) in left.into_iter().zip(&left_cols).zip(&bound.columns) {
-            // Only the built-in operators order rows. Stored SQL has cast each literal that meant a user's operator.
-            let is_built_in = is_ordered || l.ty() == DataType::Unknown && self.resolver.reads_stored_text();
+            // Stored SQL orders rows by built-in operators, and has cast each literal that meant a user's operator.
+            let is_built_in =
+                (is_ordered || l.ty() == DataType::Unknown) && self.resolver.reads_stored_text();
             if !is_built_in
                 && let Some(found) = self.user_operator(schema, symbol, &[l.ty(), c.ty.clone()]).at(at)?
             {
+                // A dump could not name the operators of all fields. PostgreSQL refuses the comparison too.
+                if is_ordered && self.findings.is_some() {
+                    let what = "a definition that orders rows of a subquery by a user's operator";
+                    return Err(SqlError::unsupported(what).at(at));
+                }
                 let mut l = l;
                 if l.ty() == DataType::Unknown {
                     let own = &found.operands[0];
@@ -177,6 +183,9 @@ impl Binder<'_> {
                     l = self.coerce(l, &ty, CastContext::Implicit, at)?;
                 }
                 let operands = vec![Expr::column(*id, l.ty()), Expr::column(c.col, c.ty.clone())];
+                if is_ordered {
+                    ties.push(self.operator("=", operands[0].clone(), operands[1].clone(), at)?);
+                }
                 let part = self.apply_operator(&found, operands, &[], at)?;
                 parts.push(self.coerce_bool(part, "ANY or ALL", at)?);
                 crate::collated::unlabel(&mut l);
