@@ -132,6 +132,7 @@ fn planning(c: &mut Criterion) {
         rights_version: Default::default(),
         search_path: &path,
         unquoted_body: None,
+        is_built_in_body: false,
         param_types: &[],
         eval: &eval,
         variables: &meridian_plan::NO_VARIABLES,

@@ -322,6 +322,7 @@ impl RunContext {
             rights_version: profile.rights_version,
             search_path: &profile.open_path(catalog, database),
             unquoted_body: None,
+            is_built_in_body: false,
             param_types: &[],
             eval: &self.eval(0),
             variables: &NO_VARIABLES,

@@ -119,6 +119,8 @@ pub struct PlanContext<'a> {
     pub search_path: &'a [String],
     /// Set within a routine's body without quotes, whose names do not follow the caller's search path.
     pub unquoted_body: Option<routine::BodyNames<'a>>,
+    /// Set within the body of a built-in function, where no user's type hides a built-in one.
+    pub is_built_in_body: bool,
     /// Parameter types that the client declared; [`DataType::Unknown`] or absent ones are inferred.
     pub param_types: &'a [DataType],
     /// For folding constants and reading literals: the time zone, and the times for literals like `'today'`.
@@ -167,6 +169,7 @@ impl<'a> PlanContext<'a> {
             rights_version: Default::default(),
             search_path: &[],
             unquoted_body: None,
+            is_built_in_body: false,
             param_types: &[],
             eval,
             variables: &NO_VARIABLES,

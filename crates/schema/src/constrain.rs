@@ -318,6 +318,7 @@ impl<'a> Conditions<'a> {
             rights_version: Default::default(),
             search_path: &services.session.search_path(),
             unquoted_body: None,
+            is_built_in_body: false,
             param_types: &[],
             eval: &statement.eval,
             variables: &meridian_plan::NO_VARIABLES,

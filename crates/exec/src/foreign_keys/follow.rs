@@ -344,6 +344,7 @@ pub(crate) fn with_context<T>(stmt: &Statement, f: impl FnOnce(&PlanContext<'_>)
         rights_version: Default::default(),
         search_path: &stmt.session.search_path(),
         unquoted_body: None,
+        is_built_in_body: false,
         param_types: &[],
         eval: &stmt.eval,
         variables: &meridian_plan::NO_VARIABLES,

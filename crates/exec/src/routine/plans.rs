@@ -4,7 +4,7 @@
 
 use std::sync::{Arc, OnceLock, Weak};
 
-use meridian_catalog::{CatalogSnapshot, RoutineVolatility};
+use meridian_catalog::{CatalogSnapshot, FIRST_USER_OID, RoutineVolatility};
 use meridian_datum::{CastContext, DataType, Datum, Input, Result, SqlError, SqlState};
 use meridian_plan::needs::Needs;
 use meridian_plan::routine::syntax::{Found, Kept, Sql, Target, TypeName};
@@ -295,9 +295,17 @@ impl<'b> Run<'_, 'b> {
         let context = RunContext { profile: self.profile.clone(), clock: RunClock::of(&stmt.eval) };
         context.plan(&stmt.catalog, stmt.session.database(), |ctx| {
             let unquoted_body = self.routine.and_then(|routine| BodyNames::of(&routine.desc));
+            let is_built_in_body =
+                self.routine.is_some_and(|routine| routine.desc.head.id.0 < FIRST_USER_OID);
             let steering = Steering { values, ..ctx.steering };
-            let planned =
-                plan(&PlanContext { param_types: types, variables, steering, unquoted_body, ..ctx });
+            let planned = plan(&PlanContext {
+                param_types: types,
+                variables,
+                steering,
+                unquoted_body,
+                is_built_in_body,
+                ..ctx
+            });
             if ctx.eval.has_told_time() {
                 // The calling query's result depends on the clock too.
                 stmt.eval.note(Input::Clock);

@@ -350,7 +350,10 @@ impl Binder<'_> {
 impl Resolver<'_> {
     /// The type that the text names.
     pub(super) fn data_type(&self, ty: &ast::DataType) -> Result<DataType> {
-        let found = self.written_type(ty)?;
+        let found = match self.hiding_type(ty)? {
+            Some(own) => own,
+            None => self.written_type(ty)?,
+        };
         self.note_lookup(|known| known.types.extend([(ty.clone(), found.clone())]));
         Ok(found)
     }

@@ -7,8 +7,10 @@ use meridian_datum::{
     ArrayValue, Code, DataType, Datum, EvalContext, FunctionDef, ResolvedFunction, Result, SqlError,
     SqlState, Ty, UserKind, Volatility,
 };
+use meridian_types::Gate;
+use sqlparser::ast::{self, TimezoneInfo};
 
-use super::{At, Binder, Resolver};
+use super::{At, Binder, Resolver, names_of};
 use crate::expr::Expr;
 
 impl Resolver<'_> {
@@ -26,6 +28,55 @@ impl Resolver<'_> {
             }
         }
         Arc::new(own)
+    }
+
+    /// The user's type that a bare name finds before the search path reaches `pg_catalog`. Stored SQL names users' types
+    /// by oid, so a bare name in it means a built-in one.
+    pub(super) fn hiding_type(&self, ty: &ast::DataType) -> Result<Option<DataType>> {
+        use ast::DataType as A;
+        let path = self.ctx.search_path;
+        let Some(place @ 1..) = path.iter().position(|schema| schema == "pg_catalog") else {
+            return Ok(None);
+        };
+        let is_stored = self.reads_stored_text() || self.ctx.unquoted_body.is_some();
+        // An index may reach a function with such a path, and all nodes must compute its entries alike.
+        if is_stored || self.ctx.is_built_in_body || !self.ctx.snapshot.has(Gate::Sql6) {
+            return Ok(None);
+        }
+        // The other variants are key words, which mean built-in types on any path.
+        let name = match ty {
+            A::Custom(name, modifiers) if modifiers.is_empty() && name.0.len() == 1 => {
+                names_of(name)?.remove(0)
+            }
+            A::JSON if !self.ctx.postgres_version().is_18() => "json".to_owned(),
+            A::Time(None, TimezoneInfo::Tz)
+            | A::Timestamp(None, TimezoneInfo::Tz)
+            | A::Int2(None)
+            | A::Int4(None)
+            | A::Int8(None)
+            | A::VarBit(None)
+            | A::Bool
+            | A::Bytea
+            | A::Date
+            | A::Float4
+            | A::Float8
+            | A::JSONB
+            | A::Regclass
+            | A::Text
+            | A::Uuid => ty.to_string().to_lowercase(),
+            _ => return Ok(None),
+        };
+        // Only the types of `pg_catalog` are looked for here. Other names take the ordinary way.
+        if DataType::from_name(&name).is_none_or(|built_in| built_in.extension().is_some()) {
+            return Ok(None);
+        }
+        for schema in &path[..place] {
+            let schema = if schema == "$user" { self.ctx.user } else { schema.as_str() };
+            if let Some(own) = self.user_type(&[schema.to_owned(), name.clone()])? {
+                return Ok(Some(own));
+            }
+        }
+        Ok(None)
     }
 
     /// The user's type that a name means, as columns have it.

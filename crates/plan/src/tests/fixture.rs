@@ -349,6 +349,7 @@ impl Fixture {
             rights_version: Default::default(),
             search_path: &self.path,
             unquoted_body: None,
+            is_built_in_body: false,
             param_types: &[],
             eval: &self.eval,
             variables: &crate::NO_VARIABLES,

@@ -174,7 +174,7 @@ impl DdlBinder<'_> {
             let cast = ast::Expr::Cast {
                 kind: ast::CastKind::Cast,
                 expr: Box::new(part.clone()),
-                data_type: ast::DataType::Text,
+                data_type: crate::parse::parse_type("pg_catalog.text")?,
                 format: None,
             };
             element.expr = match collation.cloned() {
