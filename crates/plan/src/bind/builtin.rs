@@ -67,6 +67,21 @@ fn subscripts(_: &EvalContext, a: &[Datum]) -> Result<Datum> {
 }
 
 impl Binder<'_> {
+    /// `pg_typeof` of a value with this type. The value is computed for its effects and errors, except in stored SQL,
+    /// where earlier releases have accepted any argument, such as a column that is not grouped.
+    pub(super) fn typeof_call(&mut self, value: Expr, oid: u32) -> Result<Expr> {
+        let ty = Expr::Const(Datum::Int(i64::from(oid)), DataType::RegType);
+        let is_stored = self.findings.is_some() || self.resolver.reads_stored_text();
+        if is_stored || (value.is_total() && value.may_drop()) {
+            return Ok(ty);
+        }
+        // Unlike IS NULL, a call computes all fields of a row.
+        let value = self.settle(value)?;
+        let nulls = self.call(lookup_function("num_nulls", &[value.ty()])?, vec![value], 0)?;
+        let branches = vec![(Expr::IsNull { input: Box::new(nulls), negated: false }, ty.clone())];
+        Ok(Expr::Case { branches, otherwise: Box::new(ty), ty: DataType::RegType })
+    }
+
     /// `num_nulls(VARIADIC array)` and `num_nonnulls(VARIADIC array)`; `None` for other names.
     pub(super) fn count_in_array(&mut self, name: &str, array: &Expr, at: u32) -> Option<Result<Expr>> {
         let def = COUNTERS.iter().find(|def| def.name == name)?;

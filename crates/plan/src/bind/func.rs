@@ -439,21 +439,6 @@ impl Binder<'_> {
         }
     }
 
-    /// `pg_typeof` of a value with this type. The value is computed for its effects and errors, except in stored SQL,
-    /// where earlier releases have accepted any argument, such as a column that is not grouped.
-    fn typeof_call(&mut self, value: Expr, oid: u32) -> Result<Expr> {
-        let ty = Expr::Const(Datum::Int(i64::from(oid)), DataType::RegType);
-        let is_stored = self.findings.is_some() || self.resolver.reads_stored_text();
-        if is_stored || (value.is_total() && value.may_drop()) {
-            return Ok(ty);
-        }
-        // Unlike IS NULL, a call computes all fields of a row.
-        let value = self.settle(value)?;
-        let nulls = self.call(lookup_function("num_nulls", &[value.ty()])?, vec![value], 0)?;
-        let branches = vec![(Expr::IsNull { input: Box::new(nulls), negated: false }, ty.clone())];
-        Ok(Expr::Case { branches, otherwise: Box::new(ty), ty: DataType::RegType })
-    }
-
     /// `CURRENT_DATE` and its kin, which are calls without parentheses.
     pub(super) fn value_keyword(&mut self, name: &str) -> Result<Option<Expr>> {
         let now_as = |b: &mut Self, to: &DataType| -> Result<Option<Expr>> {
