@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use meridian_catalog::{Identity, KeyAction, Reader, TableRef, TriggerEvent};
+use meridian_catalog::{KeyAction, Reader, TableRef, TriggerEvent};
 use meridian_datum::{CastContext, Datum, Result, SqlError, SqlState, cast};
 use meridian_kv_api::Locking;
 use meridian_plan::modify::{Check, InsertSource, Modify, ModifyAction};
@@ -213,24 +213,6 @@ impl<'a> Setter<'a> {
         Ok(Setter { action, table, changed, defaults: defaults.collect::<Result<_>>()?, domains })
     }
 
-    /// Refuses another value than its default for an identity that is GENERATED ALWAYS in the table that declares the key.
-    fn refuse_identity(&self, stmt: &Statement, link: &Link) -> Result<()> {
-        if self.action == KeyAction::SetDefault {
-            return Ok(());
-        }
-        let table = moving::declared(&stmt.catalog, link).map_or(self.table, |(root, _)| root);
-        let mut names = self.changed.iter().map(|ordinal| self.table.columns[*ordinal].name.as_str());
-        let is_always = |name: &&str| {
-            table.columns.iter().any(|c| c.identity == Some(Identity::Always) && c.name == *name)
-        };
-        let Some(name) = names.find(is_always) else { return Ok(()) };
-        Err(SqlError::new(
-            SqlState::GENERATED_ALWAYS,
-            format!("column \"{name}\" can only be updated to DEFAULT"),
-        )
-        .with_detail(format!("Column \"{name}\" is an identity column defined as GENERATED ALWAYS.")))
-    }
-
     /// The row after the action.
     pub(super) async fn apply(
         &self,
@@ -239,7 +221,6 @@ impl<'a> Setter<'a> {
         change: &KeyChange,
         row: &[Datum],
     ) -> Result<TableRow> {
-        self.refuse_identity(stmt, link)?;
         let mut next = row.to_vec();
         for (at, &ordinal) in self.changed.iter().enumerate() {
             next[ordinal] = match (self.action, &change.next) {

@@ -20,7 +20,7 @@ use crate::large;
 type Declared<'c> = (&'c TableRef, &'c ForeignKeyDesc);
 
 /// The origin of a partition's constraint.
-pub(super) fn declared<'c>(catalog: &'c CatalogSnapshot, link: &Link) -> Option<Declared<'c>> {
+fn declared<'c>(catalog: &'c CatalogSnapshot, link: &Link) -> Option<Declared<'c>> {
     let (own, mut found) = (link.key(), None);
     for table in catalog.partition_ancestors(link.child()) {
         let columns = same_columns(link.child(), &own.columns, table);
