@@ -34,6 +34,18 @@ impl TableDesc {
             None => key,
         }
     }
+
+    /// The primary key, unless it is deferrable: such a key does not tell rows apart within a transaction.
+    pub fn immediate_key(&self) -> Option<&IndexDesc> {
+        // Where rows lie by region, the primary index has a column that is not sent. Without a primary key that is all it has.
+        self.key_index().or_else(|| {
+            self.indexes.iter().find(|index| {
+                index.state == crate::IndexState::Public
+                    && self.is_primary_key(index)
+                    && index.timing() == crate::Timing::Immediate
+            })
+        })
+    }
 }
 
 impl CatalogSnapshot {
@@ -162,17 +174,5 @@ impl CatalogSnapshot {
             false => "To enable updating the table, set REPLICA IDENTITY using ALTER TABLE.",
         };
         Err(SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message).with_hint(hint))
-    }
-
-    /// The primary key, unless it is deferrable: such a key does not tell rows apart within a transaction.
-    pub fn immediate_key(&self) -> Option<&IndexDesc> {
-        // Where rows lie by region, the primary index has a column that is not sent. Without a primary key that is all it has.
-        self.key_index().or_else(|| {
-            self.indexes.iter().find(|index| {
-                index.state == crate::IndexState::Public
-                    && self.is_primary_key(index)
-                    && index.timing() == crate::Timing::Immediate
-            })
-        })
     }
 }
