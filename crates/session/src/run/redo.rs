@@ -288,6 +288,8 @@ impl Session {
     /// Runs the journal's steps in the new attempt. Returns `false` if one of them answers differently.
     async fn replay(&mut self, sink: &mut dyn ResultSink) -> Result<bool, SqlError> {
         let mut portals = self.portals.split_off(Portal::is_held_over);
+        // A routine that opens its cursor again must find the name free.
+        self.client.note_cursors(&self.txn, &self.portals);
         // The retry may wait for the very change that they hold off. The replay opens them again.
         portals
             .iter_mut()
@@ -311,6 +313,7 @@ impl Session {
         self.client.sequences.begin(reserved);
         self.portals.set_created(created.max(self.portals.created()));
         let has_portals = self.portals.restore(portals);
+        self.client.note_cursors(&self.txn, &self.portals);
         outcome.map(|is_same| is_same && has_portals)
     }
 
