@@ -108,6 +108,7 @@ impl Session {
             }
         };
         self.check_failed(&plan.planned)?;
+        self.txn.note_parameters(&plan.planned);
         if plan.has_read_clock && self.txn.is_idle() {
             self.client.clock.told.get_or_insert(self.client.clock.started);
         }

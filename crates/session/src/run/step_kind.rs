@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use meridian_catalog::{CatalogSnapshot, TableId};
-use meridian_datum::Datum;
+use meridian_datum::{DataType, Datum};
 use meridian_plan::ddl::CopyDirection;
 use meridian_plan::session::{ArgumentCalls, Discard, SessionStatement};
 use meridian_plan::{CommandTag, Expr, PlannedStatement, StatementPlan};
@@ -112,6 +112,22 @@ impl Txn {
             other => other.is_null(),
         };
         call.params.iter().zip(&planned.param_types).any(|(value, ty)| has_names(ty) && !is_old(value))
+    }
+
+    /// `true` for a type that the transaction has created, or an array of one. A retry would give it another oid.
+    pub(crate) fn has_created(&self, ty: &DataType) -> bool {
+        let attempt = &self.attempt;
+        attempt.lease.as_ref().filter(|_| attempt.changed_catalog.is_some()).is_some_and(|lease| {
+            let ty = ty.element().unwrap_or_else(|| ty.clone());
+            ty.user_type().is_some() && lease.base().user_type(ty.oid()).is_none()
+        })
+    }
+
+    /// Follows the preparation of a statement. Its parameters keep their types, so a retry must not replace one.
+    pub(crate) fn note_parameters(&mut self, planned: &PlannedStatement) {
+        if planned.param_types.iter().any(|ty| self.has_created(ty)) {
+            self.journal.lose(Lost::NewObject);
+        }
     }
 
     /// Like [`Kind::of`], but a schema change, a BEGIN or a change of a subscription inside the open transaction is a step.

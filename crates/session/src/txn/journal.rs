@@ -149,7 +149,7 @@ pub(crate) enum Lost {
     Arguments,
     /// PREPARE or DEALLOCATE has followed a routine's EXECUTE, whose replay might find another statement.
     Prepared,
-    /// A parameter may have the oid of an object that the transaction has created.
+    /// A parameter may have the type or the oid of an object that the transaction has created.
     NewObject,
     /// COPY data has exceeded `copy_retry_limit` or the node's budget.
     CopyTooLong,

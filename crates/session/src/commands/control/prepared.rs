@@ -27,6 +27,7 @@ impl Session {
         }
         let plan = Arc::new(self.plan(&parsed, types)?);
         self.txn.note_changed_statements();
+        self.txn.note_parameters(&plan.planned);
         let text = parsed.query_string();
         self.statements.by_name.insert(
             name.to_owned(),

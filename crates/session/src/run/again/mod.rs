@@ -177,10 +177,8 @@ impl Txn {
         let Some(lease) = attempt.lease.as_ref().filter(|_| attempt.changed_catalog.is_some()) else {
             return false;
         };
-        let is_new_type = |ty: &DataType| {
-            let ty = ty.element().unwrap_or_else(|| ty.clone());
-            ty.is_oid_like() || (ty.user_type().is_some() && lease.base().user_type(ty.oid()).is_none())
-        };
+        let is_new_type =
+            |ty: &DataType| ty.element().unwrap_or_else(|| ty.clone()).is_oid_like() || self.has_created(ty);
         let is_new = |field: &Field| {
             is_new_type(&field.data_type)
                 || (field.table_oid != 0 && lease.base().table(TableId(field.table_oid)).is_none())
