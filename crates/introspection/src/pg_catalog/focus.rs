@@ -57,6 +57,10 @@ fn users_of(snapshot: &CatalogSnapshot, ids: &[u32], is_transitive: bool) -> BTr
     while let Some(id) = open.pop() {
         for (user, part) in snapshot.users(ObjectId(id)).iter().map(|reference| reference.from) {
             found.insert(user.0);
+            // Partitions list the triggers above them, which only the parent's descriptor states.
+            if is_transitive && matches!(part, Part::Trigger(_)) {
+                found.extend(snapshot.partition_tree(TableId(user.0)).iter().map(|table| table.id.0));
+            }
             if is_transitive && matches!(part, Part::Whole | Part::Column(_)) && passed.insert(user) {
                 open.push(user.0);
             }
