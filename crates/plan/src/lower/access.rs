@@ -122,7 +122,7 @@ impl Lowerer<'_> {
             return Ok(nearest);
         }
         // A scan computes its bounds before its filter, so `$1 <> 0` must guard `id = 10 / $1` from above.
-        let is_long = FEW_ROWS.is_exceeded_by(best.rows);
+        let is_long = FEW_ROWS.is_exceeded_by(best.rows) && self.is_enabled(crate::PlanMethod::OneTimeFilter);
         let may_fail = || conds.len() > 1 && best.used().iter().any(|at| !conds[*at].is_total());
         if (is_long || may_fail())
             && let Some(lowered) = self.decided_once(get, conds, demand, if is_long { choices } else { 0 })?

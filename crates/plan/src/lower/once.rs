@@ -162,7 +162,7 @@ impl Lowerer<'_> {
         demand: &Demand,
         choices: usize,
     ) -> Result<Option<Lowered>> {
-        if conds.is_empty() || !self.is_enabled(PlanMethod::OneTimeFilter) {
+        if conds.is_empty() {
             return Ok(None);
         }
         let own = ColSet::from_cols(get.cols.iter().copied());
