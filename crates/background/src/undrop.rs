@@ -39,10 +39,11 @@ pub(crate) async fn adopt(sessions: &SessionFactory, node: DdlServices, job: Job
 /// The job fails if a part stays out. An error leaves it for adoption.
 async fn run_job(sessions: &SessionFactory, services: &DdlServices, job: Job) -> Result<(), SqlError> {
     let (lost, is_repeated) = (LostParts::of(&job)?, job.claim > 1);
+    let (id, _awaited) = (job.id, services.note_awaited(job.id));
     let running = Running::new(services, job);
     let added = tokio::select! {
         biased;
-        added = add_each(sessions, services, &lost, is_repeated) => added,
+        added = services.work_for(id, add_each(sessions, services, &lost, is_repeated)) => added,
         error = running.keep() => return Err(error),
         never = heed_cancellation(&running, &services.cancel) => match never {},
     };

@@ -308,6 +308,9 @@ pub trait SessionView: SessionInfo + Send + Sync {
     /// Shows the sessions whose transactions this one waits for without a lock, by their pids.
     fn note_waits_for(&self, _pids: &[i32]) {}
 
+    /// Shows the job that this session waits for, by its id.
+    fn note_job(&self, _job: Option<u64>) {}
+
     /// The means for a schema change of this session to close the objects on which it has these impacts.
     fn closure(&self, _impacts: &BTreeMap<ObjectId, Impact>) -> Option<Box<dyn Closure>> {
         None

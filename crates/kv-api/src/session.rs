@@ -44,6 +44,10 @@ pub struct SessionStatus {
     pub written: Vec<(u32, u64)>,
     /// The pids of the sessions whose transactions or schema changes it waits for, without asking for a lock.
     pub waits_for: Vec<i32>,
+    /// The id of the job that it waits for.
+    pub job: Option<u64>,
+    /// The open transactions of that job, once [`merge_jobs`](crate::merge_jobs) has added them.
+    pub job_txns: Vec<String>,
 }
 
 /// What a busy session waits for, as far as it knows by itself.

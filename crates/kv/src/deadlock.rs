@@ -22,8 +22,8 @@ const PAUSE_MAX: Duration = Duration::from_secs(1);
 /// How long the nodes may take to report their edges.
 const REPORT_WITHIN: Duration = Duration::from_secs(5);
 
-/// A longer wait of a job counts as a deadlock, because no graph shows the sessions that wait for the job. The same holds
-/// for sessions below cluster version 6, whose nodes may not search the waits for advisory locks.
+/// A longer wait of a job counts as a deadlock, because this graph lacks the sessions that wait for the job. The same
+/// holds for sessions below cluster version 6, whose nodes may not search the waits for advisory locks.
 const PATIENCE_MAX: Duration = Duration::from_secs(60);
 
 /// The last graph that this gateway collected, and when.

@@ -30,7 +30,7 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
-use meridian_kv_api::{KvError, KvTxn, ReadWriteOptions, Reads, RetryReason, View, WriteBuffer};
+use meridian_kv_api::{JobTxn, KvError, KvTxn, ReadWriteOptions, Reads, RetryReason, View, WriteBuffer};
 use meridian_shard::{Registration, Request};
 use meridian_types::{GroupId, TxnId};
 use parking_lot::MutexGuard;
@@ -164,6 +164,8 @@ pub(crate) struct Txn {
     is_patient: bool,
     /// See [`ReadWriteOptions::has_session`].
     has_session: bool,
+    /// Shows its waits as those of the job that has begun it.
+    _job: Option<JobTxn>,
     /// The current statement has met a deadlock, and wounds after all.
     is_deadlocked: AtomicBool,
     pub(crate) voting: votes::Voting,
@@ -221,6 +223,7 @@ impl Txn {
             keeps_age,
             is_patient,
             has_session: options.has_session,
+            _job: id.and_then(JobTxn::of),
             is_deadlocked: AtomicBool::new(false),
             voting,
             series: Series::default(),

@@ -87,8 +87,8 @@ pub use backup::{BackupPlace, LostParts, Names, check_backup_key, note_salvage, 
 pub use drops::trim_drops;
 pub use history::trim_history;
 pub use jobs::crew::TaskRequest;
+pub use jobs::{AwaitedJob, Directive, Running, WALK_PATIENCE, Walks, is_outage};
 pub use jobs::{Declaration, RunOutcome, ScheduleSource, ScheduleStatus, Schedules};
-pub use jobs::{Directive, Running, WALK_PATIENCE, Walks, is_outage};
 pub use meridian_backup::{PinLimits, Pins};
 pub use near::outgrown_indexes;
 pub use pace::Pace;

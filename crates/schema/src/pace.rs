@@ -10,6 +10,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::time::Duration;
 
+use meridian_kv_api::JobWaits;
 use meridian_types::Timestamp;
 use parking_lot::{Mutex, MutexGuard};
 use tokio::runtime::Handle;
@@ -65,6 +66,7 @@ struct Shared {
     /// `backup_rate` is for all nodes together, and not for each.
     caps_all_backup_tasks: AtomicBool,
     worker: Worker,
+    job_waits: JobWaits,
     /// Nanoseconds that the slowest of the last activations needed from its announcement to its commit. Fades, so that
     /// one bad moment is not paid for forever.
     needed: AtomicU64,
@@ -132,6 +134,7 @@ impl Pace {
             backup_rate: AtomicU64::new(BACKUP_RATE),
             caps_all_backup_tasks: AtomicBool::new(false),
             worker: Worker::default(),
+            job_waits: JobWaits::default(),
             needed,
             recent: Mutex::default(),
             announcements: Mutex::default(),
@@ -180,6 +183,11 @@ impl Pace {
     /// The node's tasks for the jobs of other nodes.
     pub(crate) fn worker(&self) -> &Worker {
         &self.0.worker
+    }
+
+    /// The waits of the jobs that run on this node.
+    pub fn job_waits(&self) -> &JobWaits {
+        &self.0.job_waits
     }
 
     /// For a backup that begins now.

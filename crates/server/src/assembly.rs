@@ -501,7 +501,7 @@ impl Running for RunningMember {
     }
 
     fn sessions(&self) -> Vec<SessionStatus> {
-        self.sessions.get().map(|sessions| sessions.services().sessions()).unwrap_or_default()
+        self.sessions.get().map(|sessions| sessions.services().sessions_for_peers()).unwrap_or_default()
     }
 
     fn waits_for(&self) -> Vec<(TxnId, TxnId)> {

@@ -51,6 +51,8 @@ pub struct SessionInfo {
     pub written: std::sync::Weak<WrittenTables>,
     /// The sessions whose transactions its schema change waits for, or whose change it waits for.
     pub waits_for: Vec<i32>,
+    /// The id of the job that it waits for.
+    pub job: Option<u64>,
     /// Interrupts the session.
     pub cancel: CancelHandle,
     /// The [term](CatalogCache::term) in which the session began.
@@ -97,6 +99,7 @@ impl SessionInfo {
             account,
             written: Default::default(),
             waits_for: Vec::new(),
+            job: None,
             cancel: CancelHandle::default(),
             term: shared.catalog.term(),
             transaction_id: None,
@@ -140,6 +143,8 @@ impl SessionInfo {
                 .unwrap_or(self.awaits),
             written: written.into_iter().map(|(table, version)| (table.0, version)).collect(),
             waits_for: self.waits_for.clone(),
+            job: self.job,
+            job_txns: Vec::new(),
         }
     }
 
@@ -204,7 +209,7 @@ pub(crate) fn merge_visitors(sessions: Vec<SessionStatus>) -> Vec<SessionStatus>
         };
         match listed.iter_mut().find(is_sender) {
             Some(sender) => {
-                (sender.txn, sender.awaits) = (visitor.txn, visitor.awaits);
+                (sender.txn, sender.awaits, sender.job) = (visitor.txn, visitor.awaits, visitor.job);
                 sender.transaction_started = visitor.transaction_started;
                 sender.written.extend(visitor.written);
                 sender.waits_for.extend(visitor.waits_for);

@@ -8,6 +8,7 @@ use meridian_catalog::CatalogCache;
 use meridian_exec::admission::{Admission, SessionAccount};
 use meridian_exec::{MemoryLimits, TemporaryFiles};
 use meridian_kv_api::{Cluster, Kv, SessionStatus, Signal};
+use meridian_types::Gate;
 use parking_lot::Mutex;
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
@@ -112,6 +113,20 @@ impl Services {
     pub fn sessions(&self) -> Vec<SessionStatus> {
         let node = self.cluster.local_node();
         self.sessions.lock().values().map(|s| s.lock().status(node)).collect()
+    }
+
+    /// The work that this node does for jobs.
+    pub(crate) fn job_work(&self) -> Vec<SessionStatus> {
+        self.server.cluster.pace().job_waits().statuses(self.cluster.local_node())
+    }
+
+    /// The answer to another node that asks for the sessions. An older node would show the work of jobs as sessions.
+    pub fn sessions_for_peers(&self) -> Vec<SessionStatus> {
+        let mut listed = self.sessions();
+        if self.server.cluster.has(Gate::Sql6) {
+            listed.extend(self.job_work());
+        }
+        listed
     }
 
     /// Interrupts a session of this node: whether there is one with this number.

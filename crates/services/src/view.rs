@@ -22,7 +22,7 @@ use meridian_exec::{
 };
 use meridian_introspection::{AdvisoryAction, AdvisoryCall};
 use meridian_keys::{AdvisoryKey, DescriptorId};
-use meridian_kv_api::{SessionStatus, Signal, Usage, Use};
+use meridian_kv_api::{JobWaits, SessionStatus, Signal, Usage, Use, merge_jobs};
 use meridian_plan::routine::syntax::Level;
 use parking_lot::Mutex;
 use tokio::runtime::Handle;
@@ -582,11 +582,17 @@ impl SessionView for View {
     async fn sessions(&self) -> Result<Vec<SessionStatus>, SqlError> {
         let mut sessions = self.shared.sessions();
         sessions.extend(self.shared.cluster.other_sessions().await.map_err(sql_error)?);
-        Ok(crate::activity::merge_visitors(sessions))
+        sessions.extend(self.shared.job_work());
+        Ok(merge_jobs(crate::activity::merge_visitors(sessions)))
     }
 
     fn note_waits_for(&self, pids: &[i32]) {
         self.info.lock().waits_for = pids.to_vec();
+        JobWaits::note_waits_for(pids);
+    }
+
+    fn note_job(&self, job: Option<u64>) {
+        self.info.lock().job = job;
     }
 
     fn closure(&self, impacts: &BTreeMap<ObjectId, Impact>) -> Option<Box<dyn Closure>> {

@@ -50,6 +50,35 @@ fn code(outcome: Result<(), Error>) -> String {
     outcome.unwrap_err().code().unwrap().code().to_owned()
 }
 
+/// The victim tells the search from the job's own limit, which would fail the change instead.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_deadlock_through_the_job_of_a_schema_change_fails_the_waiter_for_the_advisory_lock() {
+    let (cluster, admin) = cluster("job-deadlock").await;
+    let ((tool, tool_pid), (writer, writer_pid)) = (session(&cluster, 0).await, session(&cluster, 1).await);
+    tool.batch_execute("SELECT pg_advisory_lock(1)").await.unwrap();
+    writer.batch_execute("SET transparent_retries = off").await.unwrap();
+    writer
+        .batch_execute("BEGIN ISOLATION LEVEL READ COMMITTED; UPDATE t SET n = 1 WHERE id = 1")
+        .await
+        .unwrap();
+    let locking = send(&writer, "SELECT pg_advisory_xact_lock(1)");
+    waits_for(&admin, writer_pid, tool_pid).await;
+    let change = send(&tool, "ALTER TABLE t ADD z serial");
+    let release = async {
+        let changed = change.await.unwrap();
+        tool.batch_execute("SELECT pg_advisory_unlock(1)").await.unwrap();
+        changed
+    };
+    let give_up = async {
+        let locked = locking.await.unwrap();
+        writer.batch_execute("ROLLBACK").await.unwrap();
+        locked
+    };
+    let (changed, locked) = tokio::join!(release, give_up);
+    changed.unwrap();
+    assert_eq!(code(locked), "40P01");
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn serializable_wounds_a_weaker_transaction_only_in_a_deadlock() {
     let (cluster, admin) = cluster("spared").await;

@@ -83,8 +83,7 @@ impl Walker {
             let batches = async {
                 let mut walker = Walker::open(&factory, &running, job).await?;
                 let cancel = walker.cancel.clone();
-                let session = walker.batches.view();
-                let services = DdlServices { cancel: cancel.clone(), session, ..services.clone() };
+                let services = DdlServices { cancel: cancel.clone(), ..services.clone() };
                 let walks = services.walks();
                 let walked = tokio::select! {
                     biased;

@@ -1,4 +1,4 @@
-//! The waits of all sessions as one graph: for rows, tables, schema changes, partitioned DML and advisory locks.
+//! The waits of all sessions as one graph: for rows, tables, schema changes, jobs and advisory locks.
 //!
 //! | a deadlock has a wait for | what ends it |
 //! |---|---|
@@ -26,19 +26,6 @@ enum Party<'a> {
     Session(usize),
     /// A transaction that no session lists.
     Txn(&'a str),
-}
-
-/// So many characters of a job's statement tell its client. Sessions show only the start of a long text.
-const TELLING_CHARS: usize = 100;
-
-/// `true` if `runner` is the session of a job that the running statement of `client` has begun, and so waits for.
-fn runs_job_of(runner: &SessionStatus, client: &SessionStatus) -> bool {
-    let start = || runner.query.chars().take(TELLING_CHARS).collect::<String>();
-    client.pid != 0
-        && client.state == "active"
-        && (runner.node, &runner.database) == (client.node, &client.database)
-        && runner.started >= client.query_started
-        && client.query.contains(&start())
 }
 
 /// The sessions and locks of all nodes, as one session sees them.
@@ -98,11 +85,9 @@ impl Survey {
         for (session, party) in self.sessions.iter().zip(parties) {
             let others = session.waits_for.iter().filter_map(|pid| by_pid.get(pid)).flatten();
             edges.extend(others.map(|other| (*party, *other)));
-        }
-        let listed = || self.sessions.iter().zip(parties);
-        for (runner, job) in listed().filter(|(session, _)| session.pid == 0 && !session.query.is_empty()) {
-            let clients = listed().filter(|(client, _)| runs_job_of(runner, client));
-            edges.extend(clients.map(|(_, client)| (*client, *job)));
+            // A job that asks does not pass those behind its client's advisory locks. One of them becomes the victim.
+            let of_job = session.job_txns.iter().filter(|txn| Some(*txn) != self.own_txn.as_ref());
+            edges.extend(of_job.map(|txn| (*party, of_txn(txn.as_str()))));
         }
         for wanted in &self.locks.advisory {
             // The queue counts only if no holder is in the way. A victim from it would leave the holders deadlocked.

@@ -308,6 +308,10 @@ impl SessionView for AsOwner {
         self.session.sessions().await
     }
 
+    fn note_job(&self, job: Option<u64>) {
+        self.session.note_job(job);
+    }
+
     async fn signal(&self, session: &SessionStatus, signal: Signal) -> Result<bool> {
         self.session.signal(session, signal).await
     }

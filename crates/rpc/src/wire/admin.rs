@@ -508,6 +508,8 @@ impl From<SessionStatus> for proto::Session {
             awaits: s.awaits.number(),
             written: s.written.into_iter().collect(),
             waits_for: s.waits_for,
+            job: s.job,
+            job_txns: s.job_txns,
         }
     }
 }
@@ -534,6 +536,8 @@ impl TryFrom<proto::Session> for SessionStatus {
             awaits: Awaited::of_number(s.awaits),
             written: s.written.into_iter().collect(),
             waits_for: s.waits_for,
+            job: s.job,
+            job_txns: s.job_txns,
         })
     }
 }

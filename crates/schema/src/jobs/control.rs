@@ -119,6 +119,7 @@ impl DdlServices {
     /// Waits for a job to end, even if another node adopts it. `task` runs the job here, and outlives the statement and
     /// its client. Cancelling the statement cancels the job.
     pub(crate) async fn follow(&self, id: JobId, task: JoinHandle<Result<()>>) -> Result<()> {
+        let _awaited = self.note_awaited(id);
         let mut task = Some(task);
         let (mut failure, mut has_ended_here) = (None, false);
         let mut interrupted = None;
@@ -440,7 +441,7 @@ impl Running {
     pub(crate) async fn with_lease(&self, work: impl Future<Output = Result<Directive>>) -> Result<()> {
         let worked = tokio::select! {
             biased;
-            worked = work => worked,
+            worked = self.services.work_for(self.id(), work) => worked,
             error = self.keep() => return Err(error),
         };
         match worked? {

@@ -36,6 +36,7 @@ mod control;
 pub(crate) mod crew;
 mod deferred;
 mod schedule;
+mod waits;
 mod walk;
 mod writes;
 
@@ -43,6 +44,7 @@ pub use control::is_outage;
 pub(crate) use control::{NOTICE_INTERVAL, POLL_INTERVAL, describe};
 pub(crate) use schedule::clamp_schedule;
 pub use schedule::{Declaration, RunOutcome, ScheduleSource, ScheduleStatus, Schedules};
+pub use waits::AwaitedJob;
 pub use walk::{WALK_PATIENCE, Walks};
 
 use std::sync::Arc;

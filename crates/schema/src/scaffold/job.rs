@@ -93,14 +93,16 @@ impl BlockJob {
         let (job, mut services) = (self.clone(), statement.detached());
         services.scaffolding.job = Some(self.id());
         self.running.begin_statement(&stages[0].subject, &statement.statement_text, plan);
-        // The task outlives a statement that is dropped, so that no activation is left half done.
-        let mut task = tokio::spawn(meridian_kv_api::trips::inherit(async move {
+        let _awaited = statement.note_awaited(self.id());
+        let work = statement.work_for(self.id(), async move {
             let _turn = job.turn.lock().await;
             for stage in stages {
                 job.run(&services, stage, &catalog).await?;
             }
             job.rest().await
-        }));
+        });
+        // The task outlives a statement that is dropped, so that no activation is left half done.
+        let mut task = tokio::spawn(meridian_kv_api::trips::inherit(work));
         let (mut interrupted, mut last_notice) = (None, Instant::now());
         loop {
             if let Ok(ended) = tokio::time::timeout(POLL_INTERVAL, &mut task).await {
@@ -157,7 +159,7 @@ impl BlockJob {
             };
             with_new_labels(&services, validate).await
         };
-        match threads.spawn(work).await.map_err(crashed)?? {
+        match threads.spawn(self.services.work_for(self.id(), work)).await.map_err(crashed)?? {
             Directive::Go => Ok(()),
             Directive::Pause | Directive::Cancel => Err(cancelled()),
         }

@@ -32,7 +32,7 @@ tunable! {
 }
 /// How often a wait for a row looks for a cancel request, `lock_timeout` and a deadlock.
 const LOOK: Duration = Duration::from_millis(500);
-/// A longer wait for a row counts as a deadlock, because the row's holder may wait for an advisory lock of the block.
+/// A longer wait for a row counts as a deadlock, because the holder's node may be too old to search for one.
 const WAIT_MAX: Duration = Duration::from_secs(60);
 /// The pause after a failed batch.
 const PAUSE: Duration = Duration::from_millis(10);

@@ -7,7 +7,6 @@ use std::sync::Arc;
 use async_trait::boxed;
 use meridian_catalog::{CatalogSnapshot, TableId, WalkPlan};
 use meridian_datum::{DataType, Datum, Result, SqlError, SqlState, parse_binary};
-use meridian_exec::SessionView;
 use meridian_exec::walk::{Window, spans_to_walk};
 use meridian_plan::ParsedStatement;
 use meridian_plan::batched::refused;
@@ -57,11 +56,6 @@ impl Batches {
             tables: BTreeSet::new(),
             plan: None,
         })
-    }
-
-    /// The job's session, whose waits the search for deadlocks sees.
-    pub fn view(&self) -> Arc<dyn SessionView> {
-        self.session.client.view.clone()
     }
 
     /// Opens the transaction of a batch. With `keeps_catalog`, a change of the table fails its commit.
