@@ -77,14 +77,19 @@ impl DdlBinder<'_> {
     pub(super) fn executing<T>(&mut self, bind: impl FnOnce(&mut Self) -> Result<T>) -> Result<T> {
         let before = self.effects.needs.len();
         let bound = bind(self)?;
-        for need in &self.effects.needs[before..] {
+        self.may_execute_since(before).map(|()| bound)
+    }
+
+    /// Checks EXECUTE at once, for the functions among the needs from `first` on.
+    pub(super) fn may_execute_since(&self, first: usize) -> Result<()> {
+        for need in &self.effects.needs[first..] {
             if let Need::On(function, wanted) = need
-                && *wanted == Privileges::EXECUTE
+                && wanted.has(Privileges::EXECUTE)
             {
                 self.may_use(*function, Privileges::EXECUTE)?;
             }
         }
-        Ok(bound)
+        Ok(())
     }
 
     /// Refuses a definition with a type that the role may not use: one that the statement names, or one of a new column

@@ -447,7 +447,7 @@ impl DdlBinder<'_> {
     }
 
     fn bound_value(&mut self, e: &ast::Expr, ty: &DataType, name: &str) -> Result<Datum> {
-        let scope = Scope::default();
+        let (scope, earlier_needs) = (Scope::default(), self.effects.needs.len());
         let value =
             self.with_binder(|b| b.expr(e, &mut Cx::new(&scope, Clause::Default))).map_err(|error| {
                 if !crate::bind::scope::is_unresolved_column(&error)
@@ -466,6 +466,8 @@ impl DdlBinder<'_> {
             let message = format!("specified value cannot be cast to type {ty} for column \"{name}\"");
             SqlError::new(SqlState::DATATYPE_MISMATCH, message).at(position(e))
         })?;
+        // The bound's functions run now, before the session could check the plan's privileges.
+        self.may_execute_since(earlier_needs)?;
         self.known(&assigned).at(position(e))?.ok_or_else(|| {
             SqlError::unsupported("an expression in a partition bound that is no constant").at(position(e))
         })
