@@ -43,6 +43,8 @@ RULES = [
     Rule(Effect.ANSWER, "wrapped:partitioned wrapped:regional", "shows where a row lies",
          r"\b(ctid|tableoid|TABLESAMPLE)\b"),
 
+    Rule(Effect.FILE, "small plain", "its 10,000 rows or more would take many minutes, and cross thresholds anyway",
+         r"\bgenerate_series\(\d+, ?[\d_]{5,}\)"),
     Rule(Effect.FILE, "wrapped stored aged:retention", "its event triggers would see the variant's DDL",
          r"\bCREATE EVENT TRIGGER\b"),
     Rule(Effect.FILE, "migrated:deferred", "its event triggers would run in the job's session",
