@@ -24,17 +24,22 @@ says 'stays behind: index public.by_body has a key of more than'
 sql "$old" -c 'CREATE DATABASE tuned'
 tuned="$old dbname=tuned"
 sql "$tuned" -c 'GRANT USAGE ON SCHEMA information_schema TO reader' \
-    -c 'GRANT SELECT ON information_schema.tables, pg_class TO reader'
+    -c 'GRANT SELECT ON information_schema.tables, pg_class TO reader' \
+    -c 'CREATE COLLATION pg_catalog."de-AT-1996-x-icu" (provider = icu, locale = "de-AT-1996")'
 step 0 check "${given[@]}" --from "$tuned"
 expect 0 "$(grep -c -e 'no dump has' -e "the system's" said || true)"
 sql "$tuned" <<'SQL'
 REVOKE SELECT ON information_schema.tables FROM PUBLIC; GRANT SELECT ON pg_shadow TO reader;
 ALTER VIEW pg_user OWNER TO reader; ALTER TEXT SEARCH CONFIGURATION danish RENAME TO dansk;
 CREATE OR REPLACE VIEW information_schema.enabled_roles AS SELECT 'all'::information_schema.sql_identifier AS role_name;
+DROP VIEW pg_stat_archiver; DROP TEXT SEARCH CONFIGURATION dutch; DROP COLLATION "fr-x-icu";
+CREATE COLLATION pg_catalog."de_DE" FROM "C"; ALTER COLLATION "da-x-icu" RENAME TO dansk;
 SQL
 step 0 check "${given[@]}" --from "$tuned"
 says 'privileges of schema information_schema' "the grants on the system's pg_shadow" 'built-in type pg_user' \
-    'built-in text search configuration dansk' 'on view information_schema.enabled_roles'
+    'built-in text search configuration dansk' 'on view information_schema.enabled_roles' \
+    'removal of the built-in view pg_stat_archiver' 'removal of the built-in text search configuration dutch' \
+    'removal of the built-in collation "fr-x-icu"' 'collation "de_DE", which lies in' 'built-in collation dansk'
 sql "$old" -c 'DROP DATABASE tuned WITH (FORCE)'
 step 0 start "${given[@]}"
 is_true "$copy" "SELECT pg_has_role('app', 'old_chief', 'MEMBER') AND NOT pg_has_role('app', 'chief', 'MEMBER')"

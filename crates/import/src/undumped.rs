@@ -1,15 +1,26 @@
 //! What users have made or changed, and what no dump has. The two sides' dumps would agree without it.
 
+use meridian_publisher::Target;
+
 use crate::error::Result;
 use crate::findings::Findings;
-use crate::server::Server;
+use crate::server::{Server, Side};
 use crate::sql::{FIRST_USER_OID, outside_extensions};
 
 /// A system table, its column of the schema, and a condition on its row `o` that leaves out the parts of other objects.
 type Catalog = (&'static str, &'static str, &'static str);
 
-/// Collations are missing, because operators add those of their system to `pg_catalog`.
-const CATALOGS: [Catalog; 6] = [
+/// True for a collation `o` that is not named after its locale, as those are that initdb and
+/// `pg_import_system_collations` make. The column of an ICU locale differs between releases.
+const IS_OWN_COLLATION: &str = "NOT (SELECT o.collisdeterministic AND j->>'collicurules' IS NULL AND CASE o.collprovider
+        WHEN 'c' THEN o.collcollate = o.collctype AND o.collname IN
+            (o.collcollate, regexp_replace(o.collcollate, '[.][A-Za-z0-9-]*', ''), replace(o.collcollate, '-', '_'))
+        WHEN 'i' THEN o.collname = 'unicode'
+            OR o.collname = coalesce(j->>'colllocale', j->>'colliculocale', o.collcollate) || '-x-icu'
+        ELSE false END FROM to_jsonb(o) j)";
+
+const CATALOGS: [Catalog; 7] = [
+    ("pg_collation", "collnamespace", IS_OWN_COLLATION),
     ("pg_proc", "pronamespace", "true"),
     ("pg_operator", "oprnamespace", "true"),
     ("pg_ts_config", "cfgnamespace", "true"),
@@ -21,7 +32,8 @@ const CATALOGS: [Catalog; 6] = [
 /// The system tables whose rows only a change of a definition, a name or an owner replaces. A condition excepts the rows
 /// whose privileges were changed, which a dump has, and those that change with another object. A table's or a view's new
 /// name or owner shows in its row type.
-const DEFINITIONS: [(&str, &str); 7] = [
+const DEFINITIONS: [(&str, &str); 8] = [
+    ("pg_collation", IS_OWN_COLLATION),
     (
         "pg_proc",
         "o.proacl IS NOT DISTINCT FROM (SELECT initprivs FROM pg_init_privs
@@ -55,6 +67,16 @@ const STANDARD_PRIVILEGES: &str = "SELECT DISTINCT 'the changed privileges of sc
       AND (NOT EXISTS (SELECT FROM aclexplode(list) WHERE grantee = 0 AND privilege_type = usual)
            OR EXISTS (SELECT FROM aclexplode(list) WHERE grantee <> owner AND privilege_type <> usual))";
 
+/// The built-in objects that can be dropped, each with its schema. PostgreSQL pins most others. `plpgsql` is
+/// missing, because the scripts of old dumps create it again with another oid.
+const DROPPABLE: &str = "SELECT tableoid, oid, 0::oid AS whole FROM pg_namespace WHERE nspname <> 'public'
+    UNION ALL SELECT tableoid, oid, relnamespace FROM pg_class WHERE relkind IN ('r', 'v')
+    UNION ALL SELECT tableoid, oid, pronamespace FROM pg_proc WHERE pronamespace <> 'pg_catalog'::regnamespace
+    UNION ALL SELECT tableoid, oid, typnamespace FROM pg_type WHERE typtype = 'd'
+    UNION ALL SELECT tableoid, oid, collnamespace FROM pg_collation
+    UNION ALL SELECT tableoid, oid, cfgnamespace FROM pg_ts_config
+    UNION ALL SELECT tableoid, oid, dictnamespace FROM pg_ts_dict";
+
 /// Each member `d` of an extension `e`.
 const MEMBERS: &str = "pg_depend d JOIN pg_extension e
     ON d.refclassid = 'pg_extension'::regclass AND d.refobjid = e.oid AND d.deptype = 'e'";
@@ -62,6 +84,9 @@ const MEMBERS: &str = "pg_depend d JOIN pg_extension e
 fn queries(major: u32) -> Vec<String> {
     let mut queries = vec![
         STANDARD_PRIVILEGES.to_owned(),
+        "SELECT 'the removal of the built-in extension plpgsql'
+         WHERE NOT EXISTS (SELECT FROM pg_extension WHERE extname = 'plpgsql')"
+            .to_owned(),
         format!(
             "SELECT format('the changes of the built-in text search configuration %I', c.cfgname)
              FROM pg_ts_config c LEFT JOIN pg_ts_config_map o ON o.mapcfg = c.oid WHERE c.oid < {FIRST_USER_OID}
@@ -114,11 +139,37 @@ fn queries(major: u32) -> Vec<String> {
     queries
 }
 
+/// A dropped object leaves no trace, so only another database of the server shows what is missing.
+async fn check_drops(source: &mut Server, findings: &mut Findings) -> Result<()> {
+    let from = format!("FROM ({DROPPABLE}) o WHERE oid < {FIRST_USER_OID}");
+    let present = source.pairs(&format!("SELECT oid, whole {from}")).await?;
+    let mut is_compared = false;
+    for name in ["template1", "postgres"] {
+        if source.address.database == name {
+            continue;
+        }
+        let address = Target { database: name.to_owned(), ..source.address.clone() };
+        let Ok(mut other) = Server::open(Side::Source, address).await else { continue };
+        let sql = format!("SELECT oid, whole, pg_describe_object(tableoid, oid, 0) {from} ORDER BY 3");
+        for [oid, whole, subject] in other.rows::<3>(&sql).await? {
+            if !present.contains_key(&oid) && (whole == "0" || present.contains_key(&whole)) {
+                findings.omission(format!("no dump has the removal of the built-in {subject}"));
+            }
+        }
+        is_compared = true;
+    }
+    if !is_compared {
+        findings
+            .note("dropped built-in objects are not found without access to database template1".to_owned());
+    }
+    Ok(())
+}
+
 pub(crate) async fn check(source: &mut Server, findings: &mut Findings) -> Result<()> {
     for sql in queries(source.major()) {
         for subject in source.column(&format!("{sql} ORDER BY 1")).await? {
             findings.omission(format!("no dump has {subject}"));
         }
     }
-    Ok(())
+    check_drops(source, findings).await
 }
