@@ -125,7 +125,8 @@ impl TableStatistics {
         next
     }
 
-    fn state_size(&mut self, table: &TableDesc, size: &StatedSize) {
+    /// Replaces those numbers of the table, or of one of its indexes, that `size` has.
+    pub fn state_size(&mut self, table: &TableDesc, size: &StatedSize) {
         if size.oid == table.id.0 {
             self.rows = size.rows.map_or(self.rows, f64::from);
         }
@@ -141,7 +142,7 @@ impl TableStatistics {
         });
     }
 
-    /// What was stated about the table or one of its indexes since the last ANALYZE.
+    /// What was stated about the table or one of its indexes, by the last ANALYZE or since.
     pub fn stated_size(&self, oid: u32) -> Option<&StatedSize> {
         self.sizes.iter().find(|size| size.oid == oid)
     }

@@ -232,6 +232,11 @@ const JOIN: ScalarFn = |_, parts| {
 
 pub(super) const FUNCTIONS: &[FunctionDef] = &[
     def("meridian_low_ctid_key", &[T], Ty::Int8, |_, a| Ok(Datum::Int(key_of(&a[0], LOW)))),
+    // Only for `ctid::text::point`: the offset of a wide value fits no page.
+    def("meridian_tid_on_page", &[T], T, |_, a| {
+        let (block, offset) = parts(expect_plain(&a[0]).bytes());
+        Ok(TID.value(stored(if block >= WIDE { 0 } else { block }, offset)))
+    }),
     def("meridian_tid_cut", &[T, T], Ty::Int4, |_, a| {
         cut(parts(expect_plain(&a[0]).bytes()), parts(expect_plain(&a[1]).bytes()))
             .map(|order| Datum::Int(order as i64))

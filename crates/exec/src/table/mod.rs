@@ -59,6 +59,7 @@ pub(crate) use claims::{conflicts, lock_moves};
 pub(crate) use homes::Search;
 pub(crate) use key::{after_token, key_direction, push_token, push_token_start};
 pub(crate) use narrowing::{Narrowing, narrow_by_parents};
+pub use pages::listed_pages;
 pub(crate) use pages::relation_size;
 pub(crate) use reader::Layout;
 pub(crate) use sketch::{list_token, sketch_of};

@@ -1,4 +1,4 @@
-//! `pg_relation_size`, whose pages cover the `ctid`s of all rows (docs/decisions/0197).
+//! `pg_relation_size` and `relpages`, whose pages cover the `ctid`s of all rows (docs/decisions/0197).
 //!
 //! Pages follow keys, so the outermost key of each [run](meridian_datum::plain::KeyRun) decides.
 
@@ -50,6 +50,20 @@ pub(crate) async fn relation_size(stmt: &Statement, args: &[Datum]) -> Result<Da
     let is_blurred = table.notes.security.enabled && pages > 0;
     let pages = if is_blurred { pages.next_power_of_two().min(u32::MAX.into()) } else { pages };
     Ok(Datum::Int(bytes.max((pages * PAGE_BYTES) as i64)))
+}
+
+/// The `relpages` that ANALYZE notes, or -1 if an `int4` can't hold them. Every role sees them, so they give only the
+/// magnitude of the outermost key.
+///
+/// # Errors
+/// The store's.
+pub async fn listed_pages(stmt: &Statement, table: &TableDesc) -> Result<i32> {
+    let pages = stmt.cancel.guard(pages(stmt, &*stmt.txn, table)).await??;
+    Ok(match i32::try_from(pages) {
+        Ok(0) => 0,
+        Ok(_) => i32::try_from(pages.next_power_of_two()).unwrap_or(i32::MAX),
+        Err(_) => -1,
+    })
 }
 
 /// The keys of an interleaved table's relatives count too, which can only add pages.

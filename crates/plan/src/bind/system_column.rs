@@ -173,6 +173,21 @@ impl Binder<'_> {
         Ok(comparison)
     }
 
+    /// Prepares the input of a cast. Programs find a row's page as `(ctid::text::point)[0]`, which must be the page that
+    /// ranges and sizes give a wide `ctid`.
+    pub(super) fn with_page_of_ctid(&self, mut expr: Expr, to: &DataType) -> Result<Expr> {
+        if let Expr::Cast { input, .. } = &mut expr
+            && is_ctid(input)
+            && matches!(to, DataType::Plain(_))
+            && to.info().name == "point"
+            && self.findings.is_none()
+            && self.ctx.snapshot.has(Gate::Sql6)
+        {
+            **input = call("meridian_tid_on_page", vec![(**input).clone()])?;
+        }
+        Ok(expr)
+    }
+
     /// A system column of a table in FROM; `None` where the name is none, or the relation stores no rows of its own.
     pub(super) fn system_column(&mut self, table: &ScopeTable, name: &str) -> Result<Option<Expr>> {
         let is_stored = |table: &ScopeTable| table.columns.iter().any(|c| c.hidden && &*c.name == "tableoid");

@@ -146,7 +146,7 @@ impl Binder<'_> {
         {
             return Ok(Expr::Const(v, to.of_values()));
         }
-        Ok(Expr::Cast { input: Box::new(expr), from, to: to.clone(), context })
+        Ok(Expr::Cast { input: Box::new(self.with_page_of_ctid(expr, to)?), from, to: to.clone(), context })
     }
 
     /// `true` within a definition or a function that one may use. Stored entries rely on its casts of constants being

@@ -15,12 +15,12 @@ use std::sync::Arc;
 use futures::future::BoxFuture;
 use meridian_catalog::{
     Analysis, CatalogChange, CatalogStore, ColumnId, GroupStatistics, Hint, IndexState, Part, Stated,
-    TableDesc, TableId, TableRef, TableStatistics,
+    StatedSize, TableDesc, TableId, TableRef, TableStatistics,
 };
 use meridian_datum::large::StandIn;
 use meridian_datum::{Datum, Result, SqlError, is_key_type};
 use meridian_exec::for_schema::load_row;
-use meridian_exec::table::{Decoded, IndexReader};
+use meridian_exec::table::{Decoded, IndexReader, listed_pages};
 use meridian_exec::{Statement, sql_error, transact_sql};
 use meridian_kv_api::{Attempts, Locking, ScanRequest};
 use meridian_types::{Gate, limits};
@@ -172,6 +172,11 @@ impl DdlServices {
         let Drawn { rows, sampled, every } = self.sample(&statement, &table, most * ROWS_PER_TARGET).await?;
         let total = rows as f64;
         let mut found = TableStatistics::of_rows(total);
+        // Programs copy the pages up to `relpages`. Before version 6 no number of pages covers all rows.
+        if table.partitioning.is_none() && statement.catalog.has(Gate::Sql6) {
+            let pages = Some(Box::pin(listed_pages(&statement, &table)).await?);
+            found.state_size(&table, &StatedSize { oid: id.0, pages, ..StatedSize::default() });
+        }
         let clustered = |spread: Spread<_>| spread.clustered_distinct(sampled.len(), total, every);
         // The columns of a row are decoded one after the other, so that a wide sample takes the memory of one column.
         for (ordinal, target) in targets {
