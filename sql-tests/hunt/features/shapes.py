@@ -1,4 +1,4 @@
-"""Electric's method: a copy with its snapshot, and then a stream without the transactions that the snapshot calls finished.
+"""Electric's method: a copy, and then a stream without the transactions that the copy's snapshot calls finished.
 
 The copies are taken while clients write. A change that the filter drops must be in the copy.
 """
