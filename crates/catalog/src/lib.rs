@@ -188,7 +188,7 @@ pub use trigger::{Enabled, TriggerDesc, TriggerEvent, TriggerTime};
 pub use trigger_function::trigger_function_name;
 pub use trigger_function::{trigger_arguments_min, trigger_function, trigger_function_named};
 pub use ttl::Ttl;
-pub use types::{readable, stored_constant};
+pub use types::{readable, stored_constant, stored_labels};
 pub use virtual_table::Readers;
 pub use virtual_table::{
     ClusterTable, SessionTable, ShownColumn, VirtualColumn, VirtualKey, VirtualSource, VirtualTable,

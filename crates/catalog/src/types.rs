@@ -323,7 +323,7 @@ pub fn with_bit_strings(mut text: Cow<'_, str>) -> Cow<'_, str> {
 }
 
 /// A constant array of enum labels in stored SQL, in a form that outlasts RENAME VALUE. `None` for other values.
-fn stored_labels(value: &Datum, ty: &DataType) -> Option<String> {
+pub fn stored_labels(value: &Datum, ty: &DataType) -> Option<String> {
     let (Datum::Array(array), DataType::Array(element)) = (value, ty) else { return None };
     let stored = |label: &Datum| match label {
         Datum::Enum(label) => Some(format!("'{}'::{}", label.stored_text(), element.stored_name())),

@@ -11,6 +11,19 @@ use super::row::is_record;
 use super::{At, Binder, Resolver, names_of};
 use crate::expr::Expr;
 
+/// A literal of a definition as its stored text will be bound. A list of enum labels is stored as `ARRAY[...]`, over
+/// which no call is folded.
+fn as_stored(literal: Expr) -> Expr {
+    if let Expr::Const(value, ty) = &literal
+        && let (Datum::Array(array), DataType::Array(element)) = (value, ty)
+        && meridian_catalog::stored_labels(value, ty).is_some()
+    {
+        let label = |label: &Datum| Expr::Const(label.clone(), (**element).clone());
+        return Expr::Array { elements: array.elements().iter().map(label).collect(), ty: ty.clone() };
+    }
+    literal
+}
+
 /// A built-in type by its name.
 fn named(name: &str) -> DataType {
     DataType::from_name(name).expect("a built-in type")
@@ -169,7 +182,10 @@ impl Binder<'_> {
     ) -> Result<Expr> {
         match expr {
             Expr::Const(Datum::Null, _) => Ok(Expr::Const(Datum::Null, to.clone())),
-            Expr::Const(Datum::Text(s), _) => self.read_literal(&s, to, context, position),
+            Expr::Const(Datum::Text(s), _) => {
+                let value = self.read_literal(&s, to, context, position)?;
+                Ok(if self.findings.is_some() { as_stored(value) } else { value })
+            }
             Expr::Param { index, .. } => {
                 let known = &mut self.params.types[index];
                 let base = to.without_modifier();

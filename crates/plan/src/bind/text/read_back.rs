@@ -39,6 +39,12 @@ impl Decisions {
             Choice::Column(found) if found.column.origin.1 > 0 => {
                 Some(Decision::Column(found.column.origin.0, found.column.origin.1))
             }
+            // `-7::integer` is printed as `- 7`, which is one literal. The tree has the minus before any other operand.
+            Choice::BuiltIn(Signature { name: "-", taken, .. })
+                if matches!(taken.as_slice(), [DataType::Int4 | DataType::Numeric(_)]) =>
+            {
+                None
+            }
             Choice::BuiltIn(signature) => Some(overload(signature)),
             Choice::Routine(routine) => Some(Decision::Routine(routine.head.id)),
             _ => None,
