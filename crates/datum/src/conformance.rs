@@ -101,6 +101,9 @@ fn is_row(ty: &DataType) -> bool {
 
 fn array_misfit(array: &ArrayValue, element: &DataType) -> Option<String> {
     let own = array.element_type().of_values();
+    // An array of sort keys keeps the element type of its values. The key of a document is a record.
+    let has_keys = collated::is_key(element) || (*element == DataType::Record && own == DataType::Jsonb);
+    let own = if has_keys { element.clone() } else { own };
     // A composite value is a `record` too.
     if !(own.same_type(element) || (*element == DataType::Record && is_row(&own))) {
         return Some(format!("{own}[]"));

@@ -413,6 +413,9 @@ impl Binder<'_> {
     }
 
     fn coerce_argument(&mut self, a: Expr, to: &DataType, at: u32) -> Result<Expr> {
+        if *to == DataType::Record && matches!(a, Expr::Const(Datum::Null, DataType::Unknown)) {
+            return Ok(Expr::null(DataType::Record));
+        }
         if *to == DataType::Unknown || *to == DataType::Record {
             return self.settle(a);
         }

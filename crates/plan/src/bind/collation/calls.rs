@@ -328,6 +328,9 @@ impl Binder<'_> {
                     (*value, *column) = (keying.of(value), keying.of(column));
                 }
             }
+            if let Aggregation::BuiltIn(function) = &mut call.function {
+                Arc::make_mut(function).arg_types = call.args.iter().map(Expr::ty).collect();
+            }
             return Ok(None);
         }
         let function =
