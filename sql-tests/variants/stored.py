@@ -15,6 +15,8 @@ from wire import INTERNAL_ERROR, Fault, Message, Reply
 
 NAME = "pg_temp.variant_stored"
 DOMAIN = "variant_domain"
+# A column may have the name of the variable FOUND.
+COLUMNS_FIRST = "#variable_conflict use_column"
 # record, void and the like, which no column can have.
 PSEUDO_TYPES = {2249, 2275, 2276, 2277, 2278, 2287, 705}
 CLAUSES = {"from", "where", "group", "having", "order", "limit", "offset", "union", "intersect", "except", "distinct"}
@@ -94,7 +96,7 @@ class Stored(Variant):
             return self.in_a_place(link, statement)
         if is_write and not types and self.form == "plpgsql":
             count = "GET DIAGNOSTICS variant_count = ROW_COUNT; RETURN variant_count"
-            steps = f"DECLARE variant_count bigint; BEGIN {sql}; {count}; END"
+            steps = f"{COLUMNS_FIRST} DECLARE variant_count bigint; BEGIN {sql}; {count}; END"
             return self.function(f"RETURNS bigint LANGUAGE plpgsql AS $variant${steps}$variant$", 1)
         if not types or (is_write and self.form == "view"):
             raise LeftOut("has no rows for this form")
@@ -112,7 +114,7 @@ class Stored(Variant):
         body = {
             "function": f"sql AS $variant${sql}$variant$",
             "atomic": f"sql BEGIN ATOMIC {sql}; END",
-            "plpgsql": f"plpgsql AS $variant$ BEGIN RETURN QUERY {sql}; END $variant$",
+            "plpgsql": f"plpgsql AS $variant${COLUMNS_FIRST} BEGIN RETURN QUERY {sql}; END $variant$",
         }[self.form]
         return self.function(f"RETURNS TABLE ({result}) LANGUAGE {body}", len(types))
 
