@@ -122,9 +122,16 @@ impl Scope<'_> {
             Expr::Column { index, .. } => Ok(row.get(*index)),
             Expr::Param { index, .. } => Ok(self.param(*index)),
             Expr::Outer { index, .. } => Ok(self.outer[*index].clone()),
+            // An operand may change the settings, so they are looked up behind it.
             Expr::Call { function, args } => match &args[..] {
-                [only] => function.call(self.present_eval(), &[self.scalar(only, row)?]),
-                _ => function.call(self.present_eval(), &self.datums(args, row)?),
+                [only] => {
+                    let value = self.scalar(only, row)?;
+                    function.call(self.present_eval(), &[value])
+                }
+                _ => {
+                    let values = self.datums(args, row)?;
+                    function.call(self.present_eval(), &values)
+                }
             },
             Expr::Session { .. } => self.session_value(e, row),
             Expr::Routine { routine, args } => self
@@ -132,7 +139,10 @@ impl Scope<'_> {
                 .unwrap_or_else(|| self.run_program(routine, self.datums(args, row)?.to_vec())),
             Expr::Cast { input, from, to, context } => match Constructor::of(e) {
                 Some(constructor) => constructor.value(self, row),
-                None => cast(self.present_eval(), self.scalar(input, row)?, from, to, *context),
+                None => {
+                    let value = self.scalar(input, row)?;
+                    cast(self.present_eval(), value, from, to, *context)
+                }
             },
             Expr::Domain { input, rules } => {
                 // Where its checks call functions, they were looked at before.
