@@ -76,6 +76,9 @@ RULES = [
 
     Rule(Effect.AS_IS, "stored", "reads catalogs that show the stored form", CATALOGS),
     Rule(Effect.AS_IS, "stored", "has a clause of whole statements", r"\bAS OF SYSTEM TIME\b|@\{|/\*@|\bCURRENT OF\b"),
+    Rule(Effect.AS_IS, "stored", "shows the text that was sent", r"\bcurrent_query\b"),
+    Rule(Effect.AS_IS, "stored:view stored:atomic stored:expression", "a definition keeps the time of its CREATE",
+         r"'\{?now\}?'"),
     Rule(Effect.REFUSAL, "stored", "the session may create nothing", r"^25006|^3F000|^42501: .* (temporary|schema)"),
     Rule(Effect.REFUSAL, "stored:view", "a view can neither write nor lock",
          r"^0A000: (views must not contain|FOR [A-Z ]+ in a view)"),
