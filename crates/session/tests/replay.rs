@@ -215,6 +215,18 @@ async fn volatile_functions_say_the_same_again() {
 }
 
 #[tokio::test]
+async fn a_replay_has_no_id_before_its_first_write() {
+    let mut block = Block::new().await;
+    block.run("begin").await;
+    block.run("select pg_current_xact_id_if_assigned() is null").await;
+    block.run("update t set b = 1 where a = 1").await;
+    block.run("select pg_current_xact_id_if_assigned()").await;
+    block.wound("update t set b = 0 where a = 5").await;
+    block.run("commit").await;
+    block.hidden();
+}
+
+#[tokio::test]
 async fn a_replayed_statement_has_its_own_current_query() {
     let mut block = Block::new().await;
     block.run("create table log (a int primary key, query text)").await;

@@ -233,6 +233,7 @@ impl Session {
         if decision == Decision::Restart {
             self.client.locks.end_transaction().await;
             self.client.forget_lapsed_id();
+            self.client.info.lock().has_id = false;
             t.forget_statements(self.client.clock.started);
         }
         t.lasting.iter().for_each(|lasting| self.client.rewind_lasting(lasting));
@@ -303,10 +304,13 @@ impl Session {
         let created = self.portals.created();
 
         let query = self.client.info.lock().query.clone();
+        // The id stays, but the steps before the one that took it must not see it.
+        let had_id = std::mem::take(&mut self.client.info.lock().has_id);
         self.client.sequences.set_replaying(true);
         let outcome = self.compare_steps(journal.steps(), sink).await;
         self.client.sequences.set_replaying(false);
         self.client.info.lock().query = query;
+        self.client.info.lock().has_id |= had_id;
 
         assert!(self.txn.journal.steps().is_empty(), "a replay records no steps");
         (self.txn.journal, self.txn.has_more, self.client.last_tag) = (journal, has_more, last_tag);
