@@ -311,7 +311,10 @@ impl Client {
         let new = || self.volatile.new_seed(self.clock.started);
         match (request, part) {
             (Request::Run(_) | Request::Fetch { .. }, Part::Step) => Some(new()),
-            (Request::Run(call), Part::Lone) if !call.describes => Some(last.unwrap_or_else(new)),
+            // The variant compares the session's state after two attempts, so both must draw the same numbers.
+            (Request::Run(call), Part::Lone) if !call.describes || Variant::Again.is_on() => {
+                Some(last.unwrap_or_else(new))
+            }
             _ => last,
         }
     }
