@@ -206,8 +206,11 @@ impl Compiler<'_> {
 
     /// The value of a query that reads no table. `takes_first` allows further rows.
     fn query_value(&self, text: &str, to: Option<&DataType>, takes_first: bool) -> Option<Expr> {
-        let statements = crate::parse::parse(text).ok()?;
-        let [statement] = statements.as_slice() else { return None };
+        let mut statements = crate::parse::parse(text).ok()?;
+        let [statement] = statements.as_mut_slice() else { return None };
+        // A body has the same limit of depth as the stored expression that calls it.
+        statement.is_deep = statement.is_deep && crate::parse::is_deep_expression(text).ok()?;
+        let statement = &*statement;
         let types = self.variables.types();
         let ctx = PlanContext { param_types: &types, variables: &self.variables, ..self.ctx.clone() };
         let mut binder = Binder::new(&ctx, text);

@@ -5,7 +5,7 @@
 //! third, a chain of joins, is a list in the syntax tree; the binder counts it, with what it puts in place of names.
 
 use meridian_datum::{Result, SqlError, SqlState};
-use meridian_tuning::tunable;
+use meridian_tuning::{Tunable, tunable};
 use sqlparser::keywords::Keyword;
 use sqlparser::tokenizer::{Token, TokenWithSpan};
 
@@ -87,6 +87,15 @@ tunable! {
 
 /// Refuses a statement that would be too deep; says whether it is deep.
 pub(super) fn check(tokens: &[TokenWithSpan]) -> Result<bool> {
+    check_by(tokens, |threshold, amount| threshold.is_exceeded_by(amount))
+}
+
+/// Like [`check`], by the thresholds of a release. They decide which definitions are refused, so no variant lowers them.
+pub(super) fn check_as_usual(tokens: &[TokenWithSpan]) -> Result<bool> {
+    check_by(tokens, |threshold, amount| amount > threshold.usual())
+}
+
+fn check_by(tokens: &[TokenWithSpan], exceeds: impl Fn(Tunable<usize>, usize) -> bool) -> Result<bool> {
     let mut is_deep = false;
     let mut levels: Vec<Level> = vec![Level::default()];
     let mut prefixes = 0usize;
@@ -187,11 +196,11 @@ pub(super) fn check(tokens: &[TokenWithSpan]) -> Result<bool> {
         if too_deep {
             return Err(too_complex());
         }
-        is_deep |= DEEP_NESTING.is_exceeded_by(levels.len())
-            || DEEP_NESTING.is_exceeded_by(prefixes)
-            || DEEP_CHAIN.is_exceeded_by(set_operations)
-            || DEEP_CONDITIONS.is_exceeded_by(depth.conditions)
-            || DEEP_CHAIN.is_exceeded_by(depth.chain);
+        is_deep |= exceeds(DEEP_NESTING, levels.len())
+            || exceeds(DEEP_NESTING, prefixes)
+            || exceeds(DEEP_CHAIN, set_operations)
+            || exceeds(DEEP_CONDITIONS, depth.conditions)
+            || exceeds(DEEP_CHAIN, depth.chain);
     }
     Ok(is_deep)
 }

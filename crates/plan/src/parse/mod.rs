@@ -374,7 +374,7 @@ pub(crate) fn parse_type(sql: &str) -> Result<sqlparser::ast::DataType> {
 
 /// `true` if binding the expression needs a large stack.
 pub(crate) fn is_deep_expression(sql: &str) -> Result<bool> {
-    limits::check(&lexer::tokens(sql)?)
+    limits::check_as_usual(&lexer::tokens(sql)?)
 }
 
 pub(crate) fn parser(tokens: Vec<TokenWithSpan>) -> Parser<'static> {
