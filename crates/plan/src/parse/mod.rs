@@ -347,8 +347,9 @@ pub(crate) fn parse_expression(sql: &str) -> Result<sqlparser::ast::Expr> {
 
 /// Parses an expression stored in the catalog, such as a default or a check. `true` if binding it needs a large stack.
 pub(crate) fn parse_definition(sql: &str) -> Result<(sqlparser::ast::Expr, bool)> {
-    let tokens = lexer::tokens(sql)?;
+    let mut tokens = lexer::tokens(sql)?;
     let is_deep = limits::check(&tokens)?;
+    rewrite::name_before_variadic(&mut tokens, sql)?;
     let mut parser = parser_of(&STORED, tokens);
     let tree = parser.parse_expr().map_err(|e| error::syntax(e, sql, &parser))?;
     Ok((tree, is_deep))

@@ -201,7 +201,7 @@ pub(super) fn frame_bound(tokens: &mut Vec<TokenWithSpan>, at: usize) {
 ///
 /// # Errors
 /// 42601 if another argument follows.
-pub(super) fn name_before_variadic(tokens: &mut [TokenWithSpan], source: &str) -> Result<()> {
+pub(in crate::parse) fn name_before_variadic(tokens: &mut [TokenWithSpan], source: &str) -> Result<()> {
     let mut depth = 0;
     // The depths of such arguments that have not ended yet.
     let mut open: Vec<i32> = Vec::new();

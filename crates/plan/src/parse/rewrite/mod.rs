@@ -82,6 +82,7 @@ pub(super) use as_of::TimeClauses;
 pub(crate) use clauses::ExtraClauses;
 use conflict::ConflictElements;
 pub(crate) use exclusion::{exclusion, without_name};
+pub(super) use expressions::name_before_variadic;
 pub(crate) use insert::Overriding;
 pub(super) use nested::opens_query;
 pub(super) use select::{recursive_view, select_into};
@@ -104,7 +105,7 @@ pub(super) fn for_sqlparser(
     source: &str,
     clauses: &mut ExtraClauses,
 ) -> Result<()> {
-    expressions::name_before_variadic(tokens, source)?;
+    name_before_variadic(tokens, source)?;
     names::demote(tokens);
     select::expand_table(tokens);
     from::drop_stars(tokens);
