@@ -108,6 +108,8 @@ fn array_misfit(array: &ArrayValue, element: &DataType) -> Option<String> {
     if !(own.same_type(element) || (*element == DataType::Record && is_row(&own))) {
         return Some(format!("{own}[]"));
     }
+    // The modifier in the value means nothing: `||` keeps that of its first operand, and casts do not trust it.
+    let own = if matches!(own, DataType::Varchar(_)) { element.clone() } else { own };
     let (first, rest) = array.elements().split_at(array.len().min(END_ELEMENTS));
     let mut ends = first.iter().chain(rest.iter().rev().take(END_ELEMENTS));
     ends.find_map(|value| value.misfit(&own)).map(|found| format!("{found} in an element"))
@@ -155,6 +157,10 @@ mod tests {
         let mut long = vec![Datum::Int(1); 100];
         long.push(Datum::Bool(true));
         assert_eq!(array(DataType::Int4, long).misfit(&integers).unwrap(), "boolean in an element");
+        let (short, any) = (DataType::Varchar(Some(2)), DataType::Varchar(None));
+        let names = |own: &DataType| array(own.clone(), vec![Datum::text("abc")]);
+        assert_eq!(names(&short).misfit(&DataType::array(any.clone())), None);
+        assert!(names(&any).misfit(&DataType::array(short)).is_some());
 
         let pair =
             DataType::record_of(vec![Field::new("a", DataType::Int4), Field::new("b", DataType::Date)]);
