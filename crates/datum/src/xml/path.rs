@@ -7,7 +7,7 @@ use xpath_eval::{Expr, Node as _, Value};
 use super::number::Numbers;
 use super::tree::{Node, Tree};
 use super::write::{IN_VALUE, escaped, node_text};
-use super::{Form, data_type, flag, read, text, value};
+use super::{Form, data_type, read, text, value};
 use crate::array::ArrayValue;
 use crate::cast::{CastContext, cast};
 use crate::context::EvalContext;
@@ -30,8 +30,8 @@ const PATH_BYTES_MAX: usize = 1 << 20;
 const MEMORY_PER_BYTE: usize = 32;
 const MEMORY_PER_CODE_BYTE: usize = 160;
 
-/// The rows of `XMLTABLE` as an array of records. The arguments are a record whose type has the columns and whose values
-/// say FOR ORDINALITY, the document, the path of the rows, the path of each column, and prefixes and URIs in turn.
+/// The rows of `XMLTABLE` as an array of records. The arguments are a record of the columns that is NULL except FOR
+/// ORDINALITY, the document, the path of the rows, the path of each column, and prefixes and URIs in turn.
 pub static TABLE_ROWS: FunctionDef = def("XMLTABLE", &[], Ty::Any, rows).on_null().stable();
 
 /// The value of a column of `XMLTABLE` that is NOT NULL: of the value and the column's name.
@@ -194,10 +194,10 @@ fn rows(ctx: &EvalContext, args: &[Datum]) -> Result<Datum> {
     let of_rows = args[2].expect_str().ok_or_else(|| null("row filter expression must not be null"))?;
     let of_rows = compiled(ctx, of_rows, "row path filter must not be empty string")?;
     let mut columns = Vec::with_capacity(fields.len());
-    for (path, is_ordinal) in paths.iter().zip(ordinals.iter()) {
+    for (path, ordinal) in paths.iter().zip(ordinals.iter()) {
         let path = path.expect_str().ok_or_else(|| null("column filter expression must not be null"))?;
         let path =
-            (!flag(is_ordinal)).then(|| compiled(ctx, path, "column path filter must not be empty string"));
+            ordinal.is_null().then(|| compiled(ctx, path, "column path filter must not be empty string"));
         columns.push(path.transpose()?);
     }
     let Value::NodeSet(nodes) = evaluate(&of_rows, tree.root(), &namespaces, Numbers::Postgres)? else {

@@ -41,10 +41,10 @@ impl Binder<'_> {
         let (mut fields, mut ordinals) = (Vec::new(), Vec::new());
         for column in &columns {
             let declared = column.get("returning").map(|returning| self.type_of(&returning)).transpose()?;
-            if declared.is_none() && ordinals.contains(&Datum::Bool(true)) {
+            if declared.is_none() && ordinals.contains(&Datum::Int(1)) {
                 return Err(syntax_error("only one FOR ORDINALITY column is allowed", column.at));
             }
-            ordinals.push(Datum::Bool(declared.is_none()));
+            ordinals.push(if declared.is_none() { Datum::Int(1) } else { Datum::Null });
             let declared = declared.unwrap_or(DataType::Int4);
             fields.push(Field::new(column.word, declared.base()));
             args.push(match column.get("xpath") {
