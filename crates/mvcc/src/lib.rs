@@ -200,18 +200,19 @@ pub fn newest_commit_at_or_below<R: Reader + ?Sized>(
 
 /// True when no row in `span` has any version, tombstones included.
 pub fn is_empty<R: Reader + ?Sized>(reader: &R, span: &Span) -> Result<bool, StorageError> {
-    is_surely_empty(reader, span, usize::MAX)
+    Ok(is_empty_within(reader, span, usize::MAX)? == Some(true))
 }
 
-/// Like [`is_empty`], but answers `false` rather than seek over other members more than `skips_max` times.
-pub fn is_surely_empty<R: Reader + ?Sized>(
+/// Like [`is_empty`], but answers `None` rather than seek over other members more than `skips_max` times.
+pub fn is_empty_within<R: Reader + ?Sized>(
     reader: &R,
     span: &Span,
     skips_max: usize,
-) -> Result<bool, StorageError> {
+) -> Result<Option<bool>, StorageError> {
     let mut cursor = reader.cursor(Family::Data, &version::versions_in(span));
     let mut filter = MemberFilter::new(span.member(), skips_max);
-    Ok(!filter.read(&mut *cursor, |cursor| cursor.first())? && filter.stopped_at.is_none())
+    let has_version = filter.read(&mut *cursor, |cursor| cursor.first())?;
+    Ok((has_version || filter.stopped_at.is_none()).then_some(!has_version))
 }
 
 /// All versions of `key`, newest first.

@@ -114,7 +114,7 @@ impl Wanted {
                 Values::None
             }
             Wanted::First(ref span) => {
-                meridian_mvcc::is_surely_empty(reader, span, crate::loads::VOID_SKIPS_MAX.get())?;
+                meridian_mvcc::is_empty_within(reader, span, crate::loads::VOID_SKIPS_MAX.get())?;
                 Values::None
             }
             Wanted::Rewind(ref page) => {

@@ -261,8 +261,12 @@ impl Replica {
         if self.is_hiding_in(span) || self.is_blocked(&[all], Timestamp::MAX, Timestamp::MAX) {
             return Ok(false);
         }
-        let is_empty = meridian_mvcc::is_surely_empty(cx.reader, span, VOID_SKIPS_MAX.get());
-        Ok(is_empty.map_err(|_| Wanted::First(span.clone()))?)
+        let is_empty = meridian_mvcc::is_empty_within(cx.reader, span, VOID_SKIPS_MAX.get())
+            .map_err(|_| Wanted::First(span.clone()))?;
+        if is_empty.is_none() {
+            VOID_SKIPS_MAX.note_crossing();
+        }
+        Ok(is_empty == Some(true))
     }
 
     /// An entry of a chunk is applied: its hidden versions are its locks from now on.

@@ -23,7 +23,7 @@ use bytes::Bytes;
 use meridian_mvcc::{HistoryOptions, Interval, KeptRows, Rows, ScanOptions, Scanner};
 use meridian_storage::{Reader, StorageError};
 use meridian_tuning::{shortcut, tunable};
-use meridian_types::{ChangePosition, Duration, Key, KeyValues, Span, Timestamp, TxnId};
+use meridian_types::{ChangePosition, Duration, Key, KeyValues, KeyVersion, Span, Timestamp, TxnId};
 
 use crate::planted::Planted;
 use crate::replica::{Replica, Step};
@@ -420,7 +420,7 @@ fn is_nothing_between(reader: &dyn Reader, ops: &[ReadOp]) -> Result<bool, Stora
     if span.member().is_some() && !ops.iter().all(is_inside) {
         span = span.bounds();
     }
-    meridian_mvcc::is_surely_empty(reader, &span, ops.len())
+    Ok(meridian_mvcc::is_empty_within(reader, &span, ops.len())? == Some(true))
 }
 
 /// The span that covers all scans of a request, if they are enough to share a cursor.
@@ -537,6 +537,11 @@ fn serve_op(
                 max_rows: VERSIONS_ROWS_MAX.get(),
             };
             let mut page = meridian_mvcc::versions_during(reader, &interval)?;
+            if page.resume.is_some()
+                && page.versions.iter().map(KeyVersion::bytes).sum::<usize>() < *max_bytes
+            {
+                VERSIONS_ROWS_MAX.note_crossing();
+            }
             for gone in parts.iter().flat_map(|(_, parts)| &parts.except) {
                 page.versions.retain(|version| !gone.contains(version.key.as_bytes()));
             }

@@ -295,7 +295,7 @@ fn a_page_ends_among_directories_that_lack_its_member() {
     assert_eq!(store.count_versions(&span, 0), [1; 2]);
     assert_eq!(hidden_in(&store, &span, 10).unwrap().rest, Some(span.starting_at(key(10, MEMBERS[0], 0))));
     let absent = span_of(MEMBERS[2]);
-    assert_eq!((is_empty(&store, &absent), is_surely_empty(&store, &absent, 10)), (Ok(true), Ok(false)));
+    assert_eq!((is_empty(&store, &absent), is_empty_within(&store, &absent, 10)), (Ok(true), Ok(None)));
 }
 
 #[test]
