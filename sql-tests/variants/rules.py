@@ -53,6 +53,7 @@ RULES = [
          r"\b(schema_change_(mode|locking)|small_table_rows)\b"),
     Rule(Effect.FILE, "stored:function stored:atomic stored:plpgsql", "a routine's writes do not run in batches",
          r"\bpartitioned_non_atomic\b"),
+    Rule(Effect.FILE, "stored", "an available transaction can create nothing", r"\bSET consistency = available\b"),
     Rule(Effect.FILE, "wrapped:partitioned", "a cursor does not follow a row into another partition",
          r"\bCURRENT OF\b"),
     Rule(Effect.FILE, "wrapped remote", "it places its tables itself",
