@@ -178,6 +178,10 @@ def main() -> int:
         chosen = [each for name in names or ("files", "specs", "generators") for each in subjects.named(name)]
         work = [(subject, Deal(tuple(word.split(",")), seed), word)
                 for word in deals or (*VARIANTS, MIXED) for seed in options.seeds for subject in chosen]
+        if not options.words:
+            # Some thresholds are crossed only where variants meet, or where others are left alone.
+            recorded = lists.recorded_deals().items()
+            work += [(subjects.named(file)[0], deal, MIXED) for file, deals in recorded for deal in deals]
     else:
         work = [(subjects.named(file)[0], deal, MIXED) for file, deal in lists.deals_of_turn(options.turn).items()]
     if not has_variants() and any(deal.for_nodes or MIXED in deal.items for _, deal, _ in work):
