@@ -151,7 +151,7 @@ impl CatalogSnapshot {
     }
 
     /// The oid of a table's foreign key, and then those of the keys that it belongs to in the partitioned tables above.
-    fn key_lineage(&self, table: &TableDesc, key: u32) -> Vec<u32> {
+    pub fn key_lineage(&self, table: &TableDesc, key: u32) -> Vec<u32> {
         let above = self.partitioned_parent(table).and_then(|parent| {
             let (whole, _) = parent.keys_in_partition(table).into_iter().find(|(_, own)| own.oid == key)?;
             Some(self.key_lineage(parent, whole.oid))

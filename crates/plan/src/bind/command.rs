@@ -271,6 +271,16 @@ impl Resolver<'_> {
                         };
                         own.extend(snapshot.partition_tree(t.id).into_iter().filter_map(below));
                     }
+                    // Their foreign keys may have other names too, or lie in other schemas.
+                    for key in
+                        t.foreign_keys.iter().filter(|k| k.name == name && k.timing != Timing::Immediate)
+                    {
+                        for p in snapshot.partition_tree(t.id) {
+                            let oids = p.foreign_keys.iter().map(|k| k.oid);
+                            let below = oids.filter(|oid| snapshot.key_lineage(p, *oid).contains(&key.oid));
+                            own.extend(below.map(|oid| (oid, true)));
+                        }
+                    }
                     own
                 };
                 let constraints: Vec<(u32, bool)> = tables.flat_map(of).collect();
