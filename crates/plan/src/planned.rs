@@ -39,6 +39,8 @@ pub struct PlannedStatement {
     pub is_read_only: bool,
     /// It is not read-only just because it calls volatile functions. A read-only transaction runs it, and refuses their writes.
     pub writes_by_calls: bool,
+    /// It calls functions that may write, whether or not it also writes or locks rows itself.
+    pub calls_volatile: bool,
     /// How its calls with effects take turns.
     pub stride: crate::Stride,
     /// It calls a function that takes long by design, and so does not begin on its session's thread.
@@ -198,6 +200,7 @@ impl PlannedStatement {
             needs: Needs::default(),
             is_read_only: true,
             writes_by_calls: false,
+            calls_volatile: false,
             stride: Default::default(),
             is_costly: false,
             reads_clock: false,

@@ -410,6 +410,7 @@ fn query_statement(
         has_effects: false,
         runs_routines: false,
         writes_by_calls: false,
+        calls_volatile: false,
         stride: Default::default(),
         is_costly: false,
         reads_clock: false,
@@ -460,6 +461,7 @@ fn finish(
         matches!(&planned.plan, StatementPlan::Ddl(ddl) if matches!(**ddl, crate::ddl::Ddl::Refresh { .. }));
     planned.writes_by_calls = (planned.is_read_only || is_refresh) && effects.calls_volatile;
     planned.is_read_only &= !effects.calls_volatile;
+    planned.calls_volatile = effects.calls_volatile;
     planned.stride = effects.stride;
     planned.is_costly = effects.is_costly;
     planned.reads_clock = effects.reads_clock;
@@ -502,6 +504,7 @@ fn plain(plan: StatementPlan, tag: CommandTag) -> PlannedStatement {
         has_effects: false,
         runs_routines: false,
         writes_by_calls: false,
+        calls_volatile: false,
         stride: Default::default(),
         is_costly: false,
         reads_clock: false,

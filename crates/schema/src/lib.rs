@@ -449,6 +449,7 @@ fn placeholder() -> PlannedStatement {
         has_effects: false,
         runs_routines: false,
         writes_by_calls: false,
+        calls_volatile: false,
         stride: Default::default(),
         is_costly: false,
         reads_clock: false,

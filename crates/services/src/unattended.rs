@@ -123,6 +123,7 @@ pub fn write_placeholder() -> PlannedStatement {
         has_effects: false,
         runs_routines: false,
         writes_by_calls: false,
+        calls_volatile: false,
         stride: Default::default(),
         is_costly: false,
         reads_clock: false,

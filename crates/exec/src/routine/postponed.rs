@@ -59,7 +59,7 @@ impl Postponed {
                 _ => false,
             })
         };
-        (planned.has_effects || planned.writes_by_calls)
+        (planned.has_effects || planned.calls_volatile)
             && planned.tag == CommandTag::Select
             && !planned.writes_in_with
             && !input.has_effects()

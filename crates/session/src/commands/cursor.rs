@@ -88,7 +88,7 @@ impl Session {
         let locks = !query.is_read_only && !query.writes_by_calls;
         let scroll = if locks { Some(false) } else { scroll.or(hold.then_some(true)) };
         // Only effects show that a held cursor has computed its rows before the commit.
-        let waits = (query.has_effects || query.writes_by_calls) && self.txn.is_block();
+        let waits = (query.has_effects || query.calls_volatile) && self.txn.is_block();
         let running = self.start_taped(query, params, scroll, hold && !waits).await?;
         let prepared = Arc::new(Prepared::new(text, None, plan.clone(), true, self.client.now()));
         let hold = if hold { Hold::IfCommitted } else { Hold::Transaction };

@@ -209,7 +209,7 @@ impl Session {
         let split = postpones.then(|| Postponed::split(planned, &params)).flatten();
         let (rest, postponed) = split.map(|(rest, postponed)| (Arc::new(rest), postponed)).unzip();
         let statement = self.begin(rest.as_ref().unwrap_or(planned), params).await?.share();
-        if !is_eager && postponed.is_none() && (planned.has_effects || planned.writes_by_calls) {
+        if !is_eager && postponed.is_none() && (planned.has_effects || planned.calls_volatile) {
             // Calls that stay in the query are at least not made a batch ahead.
             statement.take_single_rows();
         }

@@ -244,7 +244,7 @@ impl Running {
         let statement = &self.statement;
         let written =
             || (statement.txn.written_bytes(), statement.deferred.footprint(|footprint| footprint.writes));
-        let before = statement.planned.writes_by_calls.then(written);
+        let before = statement.planned.calls_volatile.then(written);
         let rows = execution.next().await;
         execution.leave_place();
         if before.is_some_and(|before| before != written()) {

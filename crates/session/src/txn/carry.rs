@@ -82,7 +82,7 @@ pub(crate) enum Reading {
 
 /// The changes that spoil a statement which runs past them.
 pub(crate) fn spoils(planned: &PlannedStatement) -> Impact {
-    let only_locks = planned.tag == CommandTag::Select && !planned.writes_by_calls && !planned.writes_in_with;
+    let only_locks = planned.tag == CommandTag::Select && !planned.calls_volatile && !planned.writes_in_with;
     if planned.is_read_only || only_locks { Impact::READS } else { Impact::ALL }
 }
 

@@ -95,6 +95,7 @@ impl Session {
                 Arc::new(PlannedStatement {
                     is_read_only: !writes_by_calls,
                     writes_by_calls,
+                    calls_volatile: writes_by_calls,
                     ..write_placeholder()
                 })
             };
