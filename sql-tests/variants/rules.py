@@ -93,7 +93,9 @@ REORDERS = {"small", "eager", "plain", "remote", "wrapped", "aged", "migrated"}
 # from a job's record.
 REWORDS = {"wrapped:partitioned", "wrapped:policy", "migrated:deferred"}
 
-DEFINITION = re.compile(r"\bCREATE (?:OR REPLACE )?(?:TEMP\w* )?(?:FUNCTION|PROCEDURE|VIEW) (?:\w+\.)?(\w+)", re.I)
+DEFINITION = re.compile(
+    r"\b(?:PREPARE|CREATE (?:OR REPLACE )?(?:TEMP\w* )?(?:FUNCTION|PROCEDURE|VIEW)) (?:\w+\.)?(\w+)", re.I
+)
 
 
 def matches(pattern: str, text: str) -> bool:
@@ -116,7 +118,7 @@ class Rules:
         self.script = script
         # Where the last statement begins and ends in the script.
         self.start = self.end = 0
-        # A rule also covers the users of a view or routine whose definition it fits. These are their names.
+        # A rule also covers the users of a view, routine or prepared statement that it fits. These are their names.
         self.users: dict[Rule, set[str]] = {rule: set() for rule in RULES if deal.marks & set(rule.variants.split())}
 
     def learn(self, sql: str) -> None:

@@ -91,6 +91,11 @@ class Judging(unittest.TestCase):
         rules.learn("CREATE FUNCTION plan(q text) RETURNS text AS $$ BEGIN EXECUTE 'EXPLAIN ' || q; END $$")
         self.assertEqual([bool(rules.why_not_judged(f"SELECT {f}('a')")) for f in ("plan", "upper")], [True, False])
 
+    def test_a_rule_covers_the_runs_of_a_prepared_statement_that_it_fits(self):
+        rules = Rules(Deal(("wrapped:trigger",), 1))
+        rules.learn("PREPARE listed AS SELECT tgname FROM pg_trigger")
+        self.assertEqual([bool(rules.why_not_judged(f"EXECUTE {name}")) for name in ("listed", "other")], [True, False])
+
     def test_the_known_list_must_be_exact(self):
         runs, file = main.Runs(0, Path()), subjects.named("views.slt")[0]
         runs.known = [Entry("small", "views.slt", "listed", "a cause")]
