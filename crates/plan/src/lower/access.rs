@@ -171,8 +171,10 @@ impl Lowerer<'_> {
 
     /// `true` if an index with this predicate has all rows that meet the conditions.
     pub(super) fn implies(&self, get: &Get, conds: &Conjuncts, predicate: &[Expr]) -> bool {
+        // A hint that names an index outranks the switches.
+        let is_forced = || self.est.guide.forced.index_of(get).is_some();
         predicate.is_empty()
-            || self.is_enabled(crate::PlanMethod::ImpliedConditions)
+            || (self.is_enabled(crate::PlanMethod::ImpliedConditions) || is_forced())
                 && all_implied(Row::of(get), conds, predicate)
     }
 
