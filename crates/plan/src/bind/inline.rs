@@ -108,8 +108,10 @@ impl Binder<'_> {
     /// The body of a function over these arguments; `None` where the function has to be called.
     pub(super) fn inlined(&mut self, routine: &Routine, args: &[Expr]) -> Option<Expr> {
         let desc = &routine.desc;
+        // Inlining decides whether a definition is immutable, so no switch of the planner may stop it there.
         let is_optional = desc.language == Language::Sql
-            && self.ctx.steering.enabled.has(crate::PlanMethod::FunctionInlining);
+            && (self.nesting.in_definition
+                || self.ctx.steering.enabled.has(crate::PlanMethod::FunctionInlining));
         let is_plain = (desc.volatility == RoutineVolatility::Immutable || is_optional)
             && !(desc.is_definer || desc.returns_set || routine.gives_rows() || routine.has_outputs())
             && routine.result != DataType::Void

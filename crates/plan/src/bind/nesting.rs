@@ -18,6 +18,8 @@ pub(super) struct Nesting {
     pub(super) enclosing: Vec<Enclosing>,
     /// `true` inside the arguments of an aggregate of the current query.
     pub(super) in_aggregate: bool,
+    /// `true` inside an expression of a table's definition, and in the bodies that it inlines.
+    pub(super) in_definition: bool,
     symmetric_depth: usize,
     /// The views being expanded.
     views: Vec<ObjectId>,
@@ -35,7 +37,8 @@ impl Nesting {
 
     /// The nesting inside the body of an inlined function.
     pub(super) fn for_inlined(&self, function: ObjectId) -> Nesting {
-        Nesting { inlined: [self.inlined.as_slice(), &[function]].concat(), ..Nesting::default() }
+        let inlined = [self.inlined.as_slice(), &[function]].concat();
+        Nesting { inlined, in_definition: self.in_definition, ..Nesting::default() }
     }
 
     pub(super) fn can_inline(&self, function: ObjectId) -> bool {

@@ -27,10 +27,13 @@ impl Binder<'_> {
         let cols = self.draft.new_cols(d.columns.len());
         let scope = self.collated_row(d, &cols);
         let mut cx = Cx::new(&scope, clause);
+        let outer = std::mem::replace(&mut self.nesting.in_definition, true);
         let bound = match clause {
-            Clause::IndexPredicate => self.condition(e, &mut cx)?,
-            _ => self.typed_expr(e, &mut cx)?,
+            Clause::IndexPredicate => self.condition(e, &mut cx),
+            _ => self.typed_expr(e, &mut cx),
         };
+        self.nesting.in_definition = outer;
+        let bound = bound?;
         if bound.has_subquery() {
             let message = format!("cannot use subquery in {}", noun(clause));
             return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message).at(position(e)));
