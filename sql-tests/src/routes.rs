@@ -162,8 +162,8 @@ impl Connection {
         }
     }
 
-    /// Passes the server's messages on, but for the `hidden` kinds. Returns the kind of the last.
-    async fn pass_until(&mut self, ends: &[u8], hidden: &[u8]) -> io::Result<u8> {
+    /// Passes the server's messages on, but for the `hidden` kinds. Returns the last.
+    async fn pass_until(&mut self, ends: &[u8], hidden: &[u8]) -> io::Result<(u8, Vec<u8>)> {
         loop {
             let (kind, body) = self.server.read().await?;
             if !hidden.contains(&kind) {
@@ -174,7 +174,7 @@ impl Connection {
                 self.client.0.flush().await?;
             }
             if ends.contains(&kind) {
-                return Ok(kind);
+                return Ok((kind, body));
             }
         }
     }
@@ -198,13 +198,17 @@ impl Connection {
 
     async fn fetch_each_row(&mut self, sql: &str) -> io::Result<()> {
         self.server.bind(sql).await?;
+        let (hidden, mut earlier_rows) = ([OF_EXTENDED, b"C".as_slice()].concat(), 0);
         loop {
             self.server.write(b'H', b"").await?;
-            match self.pass_until(b"TsnCE", OF_EXTENDED).await? {
-                b'T' | b's' => self.server.execute(1).await?,
-                b'n' => return self.server.execute(1).await,
+            match self.pass_until(b"TsnCE", &hidden).await? {
+                (b'T', _) => {}
+                (b's', _) => earlier_rows += 1,
+                (b'n', _) => return self.server.execute(1).await,
+                (b'C', tag) => return self.client.write(b'C', &whole_tag(&tag, earlier_rows)).await,
                 _ => return Ok(()),
             }
+            self.server.execute(1).await?;
         }
     }
 
@@ -218,7 +222,7 @@ impl Connection {
         }
         self.server.write(b'S', b"").await?;
         for (_, hidden) in all {
-            if self.pass_until(b"CE", hidden).await? == b'E' {
+            if self.pass_until(b"CE", hidden).await?.0 == b'E' {
                 break;
             }
         }
@@ -227,7 +231,7 @@ impl Connection {
 
     async fn prepare(&mut self, sql: &str) -> io::Result<()> {
         self.server.write(b'Q', format!("PREPARE routed AS {sql}\0").as_bytes()).await?;
-        let is_prepared = self.pass_until(b"CE", b"C").await? == b'C';
+        let is_prepared = self.pass_until(b"CE", b"C").await?.0 == b'C';
         self.pass_until(b"Z", b"Z").await?;
         if is_prepared {
             self.server.write(b'Q', b"EXECUTE routed\0").await?;
@@ -235,6 +239,16 @@ impl Connection {
         }
         // Unlike DEALLOCATE, this works in a failed block.
         self.server.write(b'C', b"Srouted\0").await
+    }
+}
+
+/// The tag that a query string would get. That of a suspended portal counts only the rows of its last Execute.
+fn whole_tag(tag: &[u8], earlier_rows: u64) -> Vec<u8> {
+    let text = String::from_utf8_lossy(tag);
+    let (verb, count) = text.trim_end_matches('\0').rsplit_once(' ').unwrap_or_default();
+    match count.parse::<u64>() {
+        Ok(count) => format!("{verb} {}\0", count + earlier_rows).into_bytes(),
+        Err(_) => tag.to_vec(),
     }
 }
 

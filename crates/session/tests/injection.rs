@@ -158,9 +158,29 @@ async fn play(session: &mut Session, route: Route, script: &[&str]) -> Option<Ve
         }
         sink.flushed = sink.out.len();
     }
-    let depends_on_route =
-        |line: &str| ["[", "SELECT", "SUSPENDED"].iter().any(|word| line.starts_with(word));
-    Some(sink.out.lines().filter(|line| !depends_on_route(line)).map(str::to_owned).collect())
+    let mut lines = with_whole_counts(&sink.out);
+    lines.retain(|line| !line.starts_with('[') && !line.starts_with("SELECT"));
+    Some(lines)
+}
+
+/// The lines of answers as they are without a row limit. A tag counts only the last part, and each earlier one has one row.
+fn with_whole_counts(answers: &str) -> Vec<String> {
+    let (mut lines, mut earlier_rows) = (Vec::new(), 0);
+    for line in answers.lines() {
+        let is_tag =
+            ["SELECT", "INSERT", "UPDATE", "DELETE", "FETCH"].iter().any(|verb| line.starts_with(verb));
+        if line == "SUSPENDED" {
+            earlier_rows += 1;
+        } else if is_tag {
+            let (verb, count) = line.rsplit_once(' ').unwrap();
+            let count: u64 = count.parse().unwrap();
+            lines.push(format!("{verb} {}", count + earlier_rows));
+            earlier_rows = 0;
+        } else {
+            lines.push(line.to_owned());
+        }
+    }
+    lines
 }
 
 /// A node whose sessions call the watched store.
