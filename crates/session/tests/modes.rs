@@ -167,12 +167,21 @@ async fn a_cursor_gives_no_row_whose_writes_are_undone() {
         create function logged(n int) returns int language plpgsql as 'begin insert into log values (n); return n; end';
         create function same(n int) returns int language plpgsql as 'begin return n; end'";
     run_block(&mut session, objects).await;
-    for (function, expected) in [("logged", "ERROR 55000"), ("same", "FETCH 3")] {
-        let declare = format!("declare c cursor for select {function}(n) from generate_series(1, 3) n");
+    // A call in the select list waits for its fetch. One in WHERE precedes the transaction's next write.
+    for (list, condition, expected, logged) in [
+        ("logged(n)", "true", "FETCH 3", Some("3")),
+        ("same(n)", "true", "FETCH 3", Some("0")),
+        ("n", "logged(n) > 0", "ERROR 55000", None),
+        ("n", "same(n) > 0", "FETCH 3", Some("0")),
+    ] {
+        let declare =
+            format!("declare c cursor for select {list} from generate_series(1, 3) n where {condition}");
         let script =
             ["begin", &declare, "savepoint a", "insert into log values (9)", "rollback to a", "fetch all c"];
         let told = last(&mut session, &script).await;
-        assert!(told.contains(expected), "{function}: {told}");
+        assert!(told.contains(expected), "{declare}: {told}");
+        let count = run_block(&mut session, "select count(*) from log").await;
+        assert_eq!(count.lines().find(|line| line.parse::<u32>().is_ok()), logged, "{declare}: {count}");
         run_block(&mut session, "rollback").await;
     }
 }
