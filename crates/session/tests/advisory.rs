@@ -7,6 +7,7 @@ use meridian_keys::{AdvisoryId, AdvisoryKey, DescriptorId, SystemKey};
 use meridian_kv_api::{Kv, KvError, KvWrite, Locking, ReadWriteOptions, RetryReason};
 use meridian_types::{Key, NodeId, Timestamp};
 
+use super::carry::open;
 use super::{TextSink, World, run_block};
 use meridian_session::Session;
 
@@ -369,14 +370,26 @@ async fn a_release_that_is_cut_short_is_finished_by_the_node() {
 #[tokio::test]
 async fn a_circle_through_partitioned_dml_is_broken() {
     let world = World::new().await;
-    let (mut client, mut writer) = (world.session().await, world.session().await);
+    // A job waits only for the writers whose pid is not its own, which is 0.
+    let (mut client, mut writer) = (open(&world, 1).await, open(&world, 2).await);
     run(&mut client, "create table t (id int primary key, n int)").await;
     run(&mut client, "insert into t values (1, 0)").await;
     run(&mut client, "select pg_advisory_lock(1)").await;
     run(&mut client, "set autocommit_dml_mode = 'partitioned_non_atomic'").await;
     run(&mut writer, "begin; update t set n = 1 where id = 1").await;
     let job = tokio::spawn(async move { run_block(&mut client, "update t set n = n + 2").await });
-    assert!(run_block(&mut writer, "select pg_advisory_xact_lock(1)").await.contains("40P01"));
+    // On a slow machine, the search outlasts the lease of the locks.
+    let keep_lease = async {
+        loop {
+            world.factory.services().locks.tend().await;
+            tokio::time::sleep(Duration::from_secs(1)).await;
+        }
+    };
+    let told = tokio::select! {
+        told = run_block(&mut writer, "select pg_advisory_xact_lock(1)") => told,
+        () = keep_lease => unreachable!(),
+    };
+    assert!(told.contains("40P01"), "{told}");
     run(&mut writer, "rollback").await;
     let answer = job.await.unwrap();
     assert!(!answer.contains("ERROR"), "{answer}");

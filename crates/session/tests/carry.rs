@@ -29,7 +29,7 @@ async fn value(session: &mut Session, query: &str) -> String {
 }
 
 /// A change tells the sessions in its way from its own by their pids.
-async fn open(world: &World, backend_pid: i32) -> Session {
+pub(super) async fn open(world: &World, backend_pid: i32) -> Session {
     let params = SessionParams {
         user: "root".into(),
         database: "defaultdb".into(),
