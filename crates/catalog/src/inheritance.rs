@@ -66,7 +66,9 @@ impl TableDesc {
             NamedPart::Whole => Part::Whole,
             NamedPart::Column(name) => Part::Column(self.visible_column(name)?.id),
             NamedPart::Check(name) => Part::Constraint(self.check_named(name)?.oid),
-            NamedPart::Index(name) => Part::Index(self.all_indexes().find(|i| i.name == *name)?.id),
+            NamedPart::Index(name) => {
+                Part::Index(self.all_indexes().find(|i| self.is_named(i) && i.name == *name)?.id)
+            }
         })
     }
 

@@ -177,7 +177,7 @@ pub(super) fn check_hint(
             check_for_type(hint, value, &column.ty)
         }
         NamedPart::Index(name) => {
-            let Some(index) = table.all_indexes().find(|i| i.name == *name) else {
+            let Some(index) = table.all_indexes().find(|i| table.is_named(i) && i.name == *name) else {
                 let message = format!("index \"{name}\" for table \"{}\" does not exist", table.name);
                 return Err(SqlError::new(SqlState::UNDEFINED_OBJECT, message));
             };
