@@ -303,7 +303,7 @@ impl Rel {
 
     fn gather(&self, used: &mut ColSet, made: &mut ColSet) {
         self.for_each_own_expr(&mut |e| e.collect_cols(used));
-        made.union(&self.col_set());
+        self.for_each_col(&mut |col| made.insert(col));
         if let Rel::Modify(m) = self {
             made.extend(m.new_cols.iter().copied());
             if let Some(change) = &m.change {
