@@ -33,14 +33,15 @@ class Step:
     waiting: set[int]
 
 
-def may_wait_longer(expected: Statement, running: dict[int, tuple[Statement, Statement]]) -> bool:
-    """Meridian asks for a row's lock before it finds the row newer or gone, and for all rows of a batch at once.
+def is_queued(expected: Statement, others: list[str]) -> bool:
+    """A lock that fits the holders' still queues behind a writer that waits (docs/develop/isolation.md)."""
+    return any(lock.search(expected.text) and any(map(rival.search, others)) for lock, rival in QUEUES)
 
-    A lock that fits the holders' also queues behind a writer that waits (docs/develop/isolation.md).
-    """
-    others = [other.text for other, _ in running.values() if other is not expected]
-    is_queued = any(lock.search(expected.text) and any(map(rival.search, others)) for lock, rival in QUEUES)
-    return expected.state in (SERIALIZATION, NO_PARENT) or is_queued or any(text.startswith("WITH") for text in others)
+
+def may_wait_longer(expected: Statement, others: list[str]) -> bool:
+    """Meridian asks for a row's lock before it finds the row newer or gone, and for all rows of a batch at once."""
+    is_behind = is_queued(expected, others) or any(text.startswith("WITH") for text in others)
+    return expected.state in (SERIALIZATION, NO_PARENT) or is_behind
 
 
 class Side:
@@ -150,7 +151,8 @@ class Follower(Side):
             for session in sorted(running, key=lambda session: session in step.waiting):
                 expected, got = running[session]
                 must_wait = session in step.waiting
-                is_excused = self.has_lost_locks or (not must_wait and may_wait_longer(expected, running))
+                others = [other.text for other, _ in running.values() if other is not expected]
+                is_excused = self.has_lost_locks or (not must_wait and may_wait_longer(expected, others))
                 patience = 10 * GLANCE_SECONDS if is_excused else PATIENCE_SECONDS
                 if self.clients[session].is_busy(GLANCE_SECONDS if must_wait else patience) != must_wait:
                     verb = "waits" if must_wait else "does not wait"
@@ -159,11 +161,14 @@ class Follower(Side):
                     continue
                 del running[session]
                 if (expected.state, expected.rows) != (got.state, got.rows):
-                    return number, None if self.may_differ(expected, got) else f"{got}, unlike {expected}"
+                    return number, None if self.may_differ(expected, got, others) else f"{got}, unlike {expected}"
         return len(steps), None
 
-    def may_differ(self, expected: Statement, got: Statement) -> bool:
-        if self.has_lost_locks and (got.state == SERIALIZATION or any(w in got.text for w in ("NOWAIT", "SKIP"))):
+    def may_differ(self, expected: Statement, got: Statement, others: list[str]) -> bool:
+        if self.has_lost_locks and got.state == SERIALIZATION:
+            return True
+        never_waits = any(word in got.text for word in ("NOWAIT", "SKIP"))
+        if never_waits and (self.has_lost_locks or is_queued(expected, others)):
             return True
         # A foreign key goes by the newest parent.
         return expected.state == SERIALIZATION and got.text.startswith(("INSERT INTO line", "INSERT INTO invoice"))
