@@ -301,7 +301,7 @@ impl SessionLocks {
         patience: Option<Duration>,
         stmt: &Statement,
     ) -> Result<bool, SqlError> {
-        let (begun, mut is_suspect) = (Instant::now(), false);
+        let (end, mut is_suspect) = (patience.map(|patience| Instant::now() + patience), false);
         loop {
             match self.node.request(key, request, waits, incarnation.lease_end()).await {
                 Ok(is_granted) if is_granted || !waits => return Ok(is_granted),
@@ -311,16 +311,11 @@ impl SessionLocks {
                 }
                 Err(error) => return Err(sql_error(error)),
             }
-            let (looked, mut is_granted) = (Instant::now(), false);
-            while !is_granted && looked.elapsed() < LOOK_CLOSER {
-                let left = patience.map(|patience| patience.saturating_sub(begun.elapsed()));
-                if left.is_some_and(|left| left.is_zero()) {
-                    return Err(timeout());
-                }
-                let given_up = self.node.given_up.notified();
-                // Whoever gives it up on another node wakes nobody here.
-                let _ = tokio::time::timeout(left.map_or(LOOK, |left| left.min(LOOK)), given_up).await;
-                is_granted = matches!(self.node.is_granted(key, &request).await, Ok(true));
+            let closer = Instant::now() + LOOK_CLOSER;
+            let pause_end = end.map_or(closer, |end| end.min(closer));
+            let is_granted = self.await_grant(key, &request, Some(pause_end)).await;
+            if !is_granted && end.is_some_and(|end| end <= Instant::now()) {
+                return Err(timeout());
             }
             if self.node.is_over(incarnation).unwrap_or(false) {
                 return Err(lost());
@@ -328,9 +323,30 @@ impl SessionLocks {
             if is_granted && self.node.is_far() {
                 return Ok(true);
             }
-            let must_yield = !is_granted && matches!(is_victim(stmt, request.owner).await, Ok(true));
+            // The search asks every node. One that hangs must delay neither the grant nor the timeout.
+            let must_yield = !is_granted
+                && tokio::select! {
+                    biased;
+                    found = is_victim(stmt, request.owner) => matches!(found, Ok(true)),
+                    _ = self.await_grant(key, &request, end) => false,
+                };
             if std::mem::replace(&mut is_suspect, must_yield) && must_yield {
                 return Err(deadlock());
+            }
+        }
+    }
+
+    /// Returns `true` once the request is granted, or `false` at `end`.
+    async fn await_grant(&self, key: AdvisoryKey, request: &LockRequest, end: Option<Instant>) -> bool {
+        loop {
+            let left = end.map_or(LOOK, |end| end.saturating_duration_since(Instant::now()));
+            if left.is_zero() {
+                return false;
+            }
+            // Whoever gives it up on another node wakes nobody here.
+            let _ = tokio::time::timeout(left.min(LOOK), self.node.given_up.notified()).await;
+            if matches!(self.node.is_granted(key, request).await, Ok(true)) {
+                return true;
             }
         }
     }
