@@ -39,6 +39,9 @@ class Client:
         self.running: threading.Thread | None = None
         self.next: str | None = None
         self.committed: list[str] = []
+        self.has_savepoint = False
+        # The transaction has failed under a savepoint. Only PostgreSQL then releases the locks taken since.
+        self.keeps_locks = False
 
     def begin(self, seed: int, choices: list[Callable[[Random, str], Work]]) -> None:
         self.db.execute("SET app.payments = ''")
@@ -81,6 +84,9 @@ class Client:
             statement.state = SUCCESS
         except psycopg.Error as error:
             statement.state, statement.message = error.sqlstate or "08006", " ".join(str(error).split())
+        has_ended = statement.text in ("COMMIT", "ROLLBACK")
+        self.has_savepoint = statement.text.startswith("SAVEPOINT") or (self.has_savepoint and not has_ended)
+        self.keeps_locks = self.has_savepoint and statement.state != SUCCESS
         try:
             self.next = self.script.send(statement.rows) if statement.state == SUCCESS else self.script.throw(Refused())
         except (StopIteration, Refused):

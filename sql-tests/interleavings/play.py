@@ -152,7 +152,8 @@ class Follower(Side):
                 expected, got = running[session]
                 must_wait = session in step.waiting
                 others = [other.text for other, _ in running.values() if other is not expected]
-                is_excused = self.has_lost_locks or (not must_wait and may_wait_longer(expected, others))
+                is_slower = may_wait_longer(expected, others) or any(other.keeps_locks for other in self.clients)
+                is_excused = self.has_lost_locks or (not must_wait and is_slower)
                 patience = 10 * GLANCE_SECONDS if is_excused else PATIENCE_SECONDS
                 if self.clients[session].is_busy(GLANCE_SECONDS if must_wait else patience) != must_wait:
                     verb = "waits" if must_wait else "does not wait"
@@ -161,14 +162,14 @@ class Follower(Side):
                     continue
                 del running[session]
                 if (expected.state, expected.rows) != (got.state, got.rows):
-                    return number, None if self.may_differ(expected, got, others) else f"{got}, unlike {expected}"
+                    return number, None if self.may_differ(expected, got, is_slower) else f"{got}, unlike {expected}"
         return len(steps), None
 
-    def may_differ(self, expected: Statement, got: Statement, others: list[str]) -> bool:
+    def may_differ(self, expected: Statement, got: Statement, is_slower: bool) -> bool:
         if self.has_lost_locks and got.state == SERIALIZATION:
             return True
-        never_waits = any(word in got.text for word in ("NOWAIT", "SKIP"))
-        if never_waits and (self.has_lost_locks or is_queued(expected, others)):
+        # These fail or skip a row where others would wait.
+        if any(word in got.text for word in ("NOWAIT", "SKIP")) and (self.has_lost_locks or is_slower):
             return True
         # A foreign key goes by the newest parent.
         return expected.state == SERIALIZATION and got.text.startswith(("INSERT INTO line", "INSERT INTO invoice"))
