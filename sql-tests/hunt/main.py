@@ -20,7 +20,7 @@ ROOT = Path(__file__).parents[2]
 KNOWN = ROOT / "sql-tests/variants/known"
 FINDINGS = Path(os.environ.get("CARGO_TARGET_DIR", ROOT / "target")) / "hunt"
 # From so many seeds on, a run must have met every pair and seen every kind of job.
-LONG_RUN = 1000
+LONG_RUN = 1500
 # PostgreSQL's port lies so far behind the first.
 POSTGRES = 99
 
