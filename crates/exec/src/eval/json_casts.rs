@@ -36,7 +36,7 @@ async fn json_of(
         Datum::Null => return Ok(Datum::Null),
         Datum::Record(row) if *declared == DataType::Record => match row.type_within(declared) {
             known if known.is_composite() => known.clone(),
-            _ => DataType::row_of(row.iter().map(Datum::natural_type)),
+            _ => DataType::row_of(row.typed(declared).map(|(_, ty)| ty.into_owned())),
         },
         _ => declared.clone(),
     };

@@ -49,7 +49,7 @@ static PRINTED: FunctionDef = FunctionDef {
     result: Ty::Text,
     strict: true,
     volatility: Volatility::Immutable,
-    eval: Code::Plain(|ctx, args| Ok(Datum::from(to_text(ctx, &args[0], &args[0].natural_type())))),
+    eval: Code::Typed(|ctx, call, args| Ok(Datum::from(to_text(ctx, &args[0], &call.arg_types[0])))),
     kernel: None,
     extension: "",
 };
