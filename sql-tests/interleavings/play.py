@@ -156,6 +156,10 @@ class Follower(Side):
                 is_excused = self.has_lost_locks or (not must_wait and is_slower)
                 patience = 10 * GLANCE_SECONDS if is_excused else PATIENCE_SECONDS
                 if self.clients[session].is_busy(GLANCE_SECONDS if must_wait else patience) != must_wait:
+                    # The servers lock a statement's rows in different orders, so only one of them may have a deadlock.
+                    is_excused |= got.text.startswith("WITH") and "yielded a lock" in got.message
+                    # PostgreSQL waits despite SKIP LOCKED where FOR KEY SHARE follows a row's updates.
+                    is_excused |= must_wait and "KEY SHARE SKIP LOCKED" in got.text
                     verb = "waits" if must_wait else "does not wait"
                     return number, None if is_excused else f"PostgreSQL {verb}, unlike {got}"
                 if must_wait:
