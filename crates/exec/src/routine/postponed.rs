@@ -50,6 +50,10 @@ impl Postponed {
     pub fn suits(planned: &PlannedStatement) -> bool {
         let StatementPlan::Query(plan) = &planned.plan else { return false };
         let Some((input, exprs)) = select_list(plan) else { return false };
+        // The other items are computed first, and a cast, a function or a subquery may read a setting that a call makes.
+        let is_computed_first = |e: &Expr| {
+            !e.is_volatile() && !matches!(e, Expr::Column { .. } | Expr::Const(..) | Expr::Param { .. })
+        };
         let would_notice = |e: &Expr| {
             e.any(&mut |part| match part {
                 Expr::Session { function, .. } => !function.is_volatile(),
@@ -64,6 +68,7 @@ impl Postponed {
             && !planned.writes_in_with
             && !input.has_effects()
             && !exprs.iter().any(would_notice)
+            && !exprs.iter().any(is_computed_first)
     }
 
     /// Replaces the inputs in a portal's next row by the values of the postponed expressions.
