@@ -142,8 +142,23 @@ fn has_writes(body: &str) -> bool {
     })
 }
 
+/// `true` if a body calls `pg_notify`, or has NOTIFY as a statement. A column or a variable may have that name too.
 fn notifies(body: &str) -> bool {
-    words_of_statements(body).iter().any(|word| matches!(word.as_str(), "notify" | "pg_notify"))
+    let words = words_of_statements(body);
+    let has = |wanted: &str| words.iter().any(|word| word == wanted);
+    let code = code_of(body, false).to_ascii_lowercase();
+    let is_statement = |at: usize| {
+        let (before, after) = (code[..at].trim_end(), &code[at + "notify".len()..]);
+        let is_first = before.is_empty()
+            || before.ends_with(';')
+            || matches!(words_in(before).last().as_deref(), Some("begin" | "then" | "else" | "loop"));
+        let channel = after.trim_start();
+        let is_word = after.starts_with(char::is_whitespace)
+            && !matches!(words_in(channel).next().as_deref(), Some("" | "end" | "else" | "when"));
+        is_first && (is_word || channel.starts_with('"'))
+    };
+    has("pg_notify")
+        || (has("notify") && (has("execute") || code.match_indices("notify").any(|(at, _)| is_statement(at))))
 }
 
 /// The words of a body's code, and those of its strings if it may run them.
@@ -287,7 +302,27 @@ impl CatalogSnapshot {
 
 #[cfg(test)]
 mod tests {
-    use super::has_writes;
+    use super::{has_writes, notifies};
+
+    #[test]
+    fn a_column_or_a_variable_does_not_notify() {
+        for body in [
+            "select notify from t where notify and u.notify",
+            "select case when a then notify else notify end from t",
+            "begin notify := true; return notify; end",
+        ] {
+            assert!(!notifies(body), "{body}");
+        }
+        for body in [
+            "NOTIFY c; select 1",
+            r#"select 1; notify"end""#,
+            "begin if (a)then notify/**/c, 'x'; end if; end",
+            "begin execute 'notify ' || $1; end",
+            "select pg_notify('c', '')",
+        ] {
+            assert!(notifies(body), "{body}");
+        }
+    }
 
     #[test]
     fn only_statements_count_as_writes() {
