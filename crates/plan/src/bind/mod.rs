@@ -96,6 +96,7 @@ mod program;
 mod program_query;
 mod pruning;
 mod query;
+mod query_int;
 mod range_type;
 mod rebuild;
 mod recursive;

@@ -93,6 +93,7 @@ impl Binder<'_> {
             expr.ty() == *to && context != CastContext::Assignment || matches!(expr, Expr::Row(_));
         self.check_newer_cast(&expr, to).at(position)?;
         let expr = if context == CastContext::Implicit { expr } else { self.as_all_nodes_cast(expr, to)? };
+        let expr = self.with_decimal_query(expr, to, context);
         let value = self.plain_cast(expr, to, context, position)?;
         if is_checked { Ok(value) } else { self.check_fields(value, to) }
     }
