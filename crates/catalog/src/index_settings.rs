@@ -23,6 +23,11 @@ impl IndexSettings {
         self.0.is_empty()
     }
 
+    /// `true` if nodes below cluster version 6 could not compute the entries.
+    pub(crate) fn needs_version_6(&self) -> bool {
+        ValueSetting::ALL.iter().any(|s| s.needs_version_6() && self.0.contains_key(s.name()))
+    }
+
     /// The value of a setting, as [`ValueSetting::get`] spells it.
     pub fn get(&self, setting: ValueSetting) -> String {
         self.0.get(setting.name()).cloned().unwrap_or_else(|| setting.get(&EvalContext::default()))

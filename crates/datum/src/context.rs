@@ -93,7 +93,10 @@ pub struct EvalContext {
     pub date_style: Observed<DateStyle>,
     /// The session's other settings of how values are written and read.
     pub formats: Observed<Formats>,
-    postgres_version: PostgresVersion,
+    pub(crate) postgres_version: PostgresVersion,
+    /// In the context of an index, the zone whose abbreviations come first. It stands apart from `time_zone` and the
+    /// version, because an index records only what it reads.
+    pub(crate) recorded_abbreviations: Option<TimeZone>,
     /// `now()`: microseconds since 2000-01-01 00:00 UTC. Functions read it through [`Self::now`].
     pub transaction_timestamp: i64,
     /// `statement_timestamp()`, in the same unit.
@@ -205,6 +208,7 @@ impl EvalContext {
             date_style: Observed::new(DateStyle::default()),
             formats: Observed::new(formats),
             postgres_version: PostgresVersion::default(),
+            recorded_abbreviations: None,
             transaction_timestamp: now,
             statement_timestamp: now,
             clock: None,
@@ -238,8 +242,8 @@ impl EvalContext {
         EvalContext { postgres_version, ..self }
     }
 
-    /// The session's version. Every kept plan and cached result depends on it. Generated columns and index expressions
-    /// are computed under the default, so that stored values do not depend on their writer.
+    /// The session's version. Every kept plan and cached result depends on it. An index records it as a
+    /// [`crate::ValueSetting`] where it changes a value.
     #[inline]
     pub fn postgres_version(&self) -> PostgresVersion {
         self.postgres_version
@@ -256,6 +260,7 @@ impl EvalContext {
             date_style: Observed::new(*self.date_style),
             formats: Observed::new(*self.formats),
             postgres_version: self.postgres_version,
+            recorded_abbreviations: self.recorded_abbreviations.clone(),
             transaction_timestamp: self.transaction_timestamp,
             statement_timestamp: self.statement_timestamp,
             clock: self.clock.clone(),
@@ -319,11 +324,33 @@ impl EvalContext {
 
     /// The meaning of an abbreviation in the session's zone, which comes first since PostgreSQL 18.
     pub(crate) fn own_abbreviation(&self, word: &str) -> Option<TimeZone> {
-        // These names mean the same in each zone, so their plans need not depend on the session's.
-        if !self.postgres_version().is_18() || word.contains('/') || word.eq_ignore_ascii_case("UTC") {
+        // The plan of a full name need not depend on the session's zone.
+        if TimeZone::is_full_name(word) {
             return None;
         }
-        self.time_zone.own_abbreviation(word)
+        self.abbreviating_zone()?.own_abbreviation(word)
+    }
+
+    /// The zone whose abbreviations come before those of `timezone_abbreviations`.
+    pub(crate) fn abbreviating_zone(&self) -> Option<&TimeZone> {
+        let of_session = || self.postgres_version.is_18().then(|| &*self.time_zone);
+        let zone = self.recorded_abbreviations.as_ref().or_else(of_session);
+        zone.filter(|zone| matches!(zone, TimeZone::Named(_)))
+    }
+
+    /// `true` if the two contexts take this abbreviation, or else any, for different zones. A word that one of them
+    /// does not know is an error there, and so no other value.
+    pub fn differs_in_abbreviation(&self, other: &EvalContext, word: Option<&str>) -> bool {
+        let differs = |word: &str| {
+            let meanings = [self, other].map(|ctx| crate::func::zone_named(ctx, word));
+            matches!(meanings, [Ok(one), Ok(another)] if one != another)
+        };
+        if let Some(word) = word {
+            return differs(word);
+        }
+        let zones = [self, other].into_iter().filter_map(EvalContext::abbreviating_zone);
+        self.formats.abbreviations != other.formats.abbreviations
+            || zones.flat_map(TimeZone::own_abbreviations).any(|word| differs(&word))
     }
 
     /// A [wide](crate::row_id) key for a new row in a table without a primary key. A session counts up from a random number:

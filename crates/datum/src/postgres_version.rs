@@ -1,7 +1,8 @@
 //! The release of PostgreSQL that a session behaves as.
 
 /// The value of the setting `postgres_version`. Newer syntax works under each version; the version decides only where the
-/// releases differ in something that 15 accepts. Stored values and definitions mean the same under each.
+/// releases differ in something that 15 accepts. Stored values and definitions mean the same under each, and an
+/// index records the version where it changes a computed value.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default)]
 pub enum PostgresVersion {
     /// PostgreSQL 15.

@@ -2,7 +2,8 @@
 
 use meridian_text::Config;
 
-use crate::{DateStyle, EvalContext, IntervalStyle, TimeZone};
+use crate::timezone::Abbreviations;
+use crate::{DateStyle, EvalContext, IntervalStyle, PostgresVersion, TimeZone};
 
 /// One of those settings.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -19,18 +20,29 @@ pub enum ValueSetting {
     ByteaOutput,
     /// `default_text_search_config`
     TextSearch,
+    /// `timezone_abbreviations`. Under version 18, the zone whose own abbreviations come first follows behind a comma.
+    Abbreviations,
+    /// `postgres_version`
+    PostgresVersion,
 }
 
 impl ValueSetting {
     /// Each of them.
-    pub const ALL: [ValueSetting; 6] = [
+    pub const ALL: [ValueSetting; 8] = [
         Self::TimeZone,
         Self::DateStyle,
         Self::IntervalStyle,
         Self::FloatDigits,
         Self::ByteaOutput,
         Self::TextSearch,
+        Self::Abbreviations,
+        Self::PostgresVersion,
     ];
+
+    /// `true` for a setting that nodes below cluster version 6 do not know in a record.
+    pub fn needs_version_6(self) -> bool {
+        matches!(self, Self::Abbreviations | Self::PostgresVersion)
+    }
 
     /// Its name in SQL, and in stored records.
     pub fn name(self) -> &'static str {
@@ -41,6 +53,8 @@ impl ValueSetting {
             Self::FloatDigits => "extra_float_digits",
             Self::ByteaOutput => "bytea_output",
             Self::TextSearch => "default_text_search_config",
+            Self::Abbreviations => "timezone_abbreviations",
+            Self::PostgresVersion => "postgres_version",
         }
     }
 
@@ -58,6 +72,14 @@ impl ValueSetting {
             Self::FloatDigits => eval.formats.extra_float_digits.min(1).to_string(),
             Self::ByteaOutput => String::from(if eval.formats.escapes_bytea { "escape" } else { "hex" }),
             Self::TextSearch => eval.formats.text_search.name.to_owned(),
+            Self::Abbreviations => {
+                let list = eval.formats.abbreviations.name();
+                match eval.abbreviating_zone().map(TimeZone::name).filter(|zone| zone != "Etc/UTC") {
+                    Some(zone) => format!("{list}, {zone}"),
+                    None => list.to_owned(),
+                }
+            }
+            Self::PostgresVersion => eval.postgres_version.name().to_owned(),
         }
     }
 
@@ -70,6 +92,12 @@ impl ValueSetting {
             Self::FloatDigits => eval.formats.extra_float_digits = value.parse().ok()?,
             Self::ByteaOutput => eval.formats.escapes_bytea = value == "escape",
             Self::TextSearch => eval.formats.text_search = Config::named(value)?,
+            Self::Abbreviations => {
+                let (list, zone) = value.split_once(", ").unwrap_or((value, "UTC"));
+                eval.formats.abbreviations = Abbreviations::named(list)?;
+                eval.recorded_abbreviations = Some(TimeZone::named(zone)?);
+            }
+            Self::PostgresVersion => eval.postgres_version = PostgresVersion::named(value)?,
         }
         Some(())
     }

@@ -3,8 +3,12 @@
 //! A function that is labelled IMMUTABLE may call stable ones, so bodies count and labels do not. A stable call is taken
 //! to read all settings of the types that it touches, unless it is known to read fewer.
 
+use meridian_catalog::{CatalogSnapshot, IndexSettings};
 use meridian_datum::plain::element_of;
-use meridian_datum::{DataType, ResolvedFunction, TypeCategory, ValueSetting, Volatility};
+use meridian_datum::{
+    DataType, Datum, EvalContext, ResolvedFunction, TimeZone, TypeCategory, ValueSetting, Volatility,
+};
+use meridian_types::Gate;
 
 use crate::expr::Expr;
 use crate::logical::Rel;
@@ -12,33 +16,71 @@ use crate::physical::SetFunction;
 
 /// A set of settings, and perhaps an input that no index can record.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub struct ContextReads(u8);
+pub struct ContextReads {
+    bits: u16,
+    /// The only abbreviation of a zone that is read, in capitals and padded with blanks. `None` if it may be any.
+    abbreviation: Option<[u8; 6]>,
+}
 
 /// Stable functions and operators that neither print nor read a value in a style of the session.
 const WITHOUT_STYLE: &str = "to_char to_date to_timestamp to_number date_trunc date_part extract date date_add \
     date_subtract make_timestamptz timezone age overlaps + - = <> < <= > >=";
 
 impl ContextReads {
-    const NONE: Self = ContextReads(0);
+    const NONE: Self = Self::of_bits(0);
     const ZONE: Self = Self::only(ValueSetting::TimeZone);
     const DATES: Self = Self::only(ValueSetting::DateStyle);
     const INTERVALS: Self = Self::only(ValueSetting::IntervalStyle);
-    const TIMES: Self = Self::ZONE.with(Self::DATES).with(Self::INTERVALS);
+    const TIMES: Self = Self::of_bits(Self::ZONE.bits | Self::DATES.bits | Self::INTERVALS.bits);
     const FLOATS: Self = Self::only(ValueSetting::FloatDigits);
     const BYTES: Self = Self::only(ValueSetting::ByteaOutput);
+    const ABBREVIATIONS: Self = Self::only(ValueSetting::Abbreviations);
+    const VERSION: Self = Self::only(ValueSetting::PostgresVersion);
     /// The clock, or a threshold of `pg_trgm`.
-    const UNRECORDED: Self = ContextReads(1 << 7);
+    const UNRECORDED: Self = Self::of_bits(1 << 15);
 
-    const fn only(setting: ValueSetting) -> Self {
-        ContextReads(1 << setting as u8)
+    const fn of_bits(bits: u16) -> Self {
+        ContextReads { bits, abbreviation: None }
     }
 
-    pub(crate) const fn with(self, other: Self) -> Self {
-        ContextReads(self.0 | other.0)
+    const fn only(setting: ValueSetting) -> Self {
+        Self::of_bits(1 << setting as u8)
+    }
+
+    pub(crate) fn with(self, other: Self) -> Self {
+        let abbreviation = match [self, other].map(|reads| reads.has(Self::ABBREVIATIONS)) {
+            [true, true] => self.abbreviation.filter(|_| self.abbreviation == other.abbreviation),
+            _ => self.abbreviation.or(other.abbreviation),
+        };
+        ContextReads { bits: self.bits | other.bits, abbreviation }
     }
 
     fn within(self, other: Self) -> Self {
-        ContextReads(self.0 & other.0)
+        Self::of_bits(self.bits & other.bits)
+    }
+
+    fn has(self, other: Self) -> bool {
+        self.bits & other.bits != 0
+    }
+
+    /// The part that the writers on all nodes heed. They compute under the defaults of the other settings.
+    pub fn heeded(self, snapshot: &CatalogSnapshot) -> Self {
+        match snapshot.has(Gate::Sql6) {
+            true => self,
+            false => Self::of_bits(self.bits & !(Self::ABBREVIATIONS.bits | Self::VERSION.bits)),
+        }
+    }
+
+    /// `true` if these settings give the same values in a session as under the record of an index.
+    pub(crate) fn agree(self, session: &EvalContext, record: &IndexSettings) -> bool {
+        let word =
+            self.abbreviation.as_ref().and_then(|word| std::str::from_utf8(word).ok()).map(str::trim_end);
+        let abbreviates_alike =
+            || record.context().is_ok_and(|own| !own.differs_in_abbreviation(session, word));
+        self.settings().all(|setting| {
+            setting.get(session) == record.get(setting)
+                || (setting == ValueSetting::Abbreviations && abbreviates_alike())
+        })
     }
 
     /// `true` if the value depends on the row alone.
@@ -48,12 +90,12 @@ impl ContextReads {
 
     /// `true` if equal settings do not make equal values, as when the expression reads the clock.
     pub fn is_unrepeatable(self) -> bool {
-        !self.within(Self::UNRECORDED).is_empty()
+        self.has(Self::UNRECORDED)
     }
 
     /// The settings in the set.
     pub fn settings(self) -> impl Iterator<Item = ValueSetting> {
-        ValueSetting::ALL.into_iter().filter(move |setting| !self.within(Self::only(*setting)).is_empty())
+        ValueSetting::ALL.into_iter().filter(move |setting| self.has(Self::only(*setting)))
     }
 
     /// The inputs of expressions whose routines have their programs.
@@ -71,7 +113,9 @@ impl ContextReads {
     /// The inputs of an expression without those of its operands.
     pub(crate) fn of_node(e: &Expr) -> Self {
         match e {
-            Expr::Call { function, args } => Self::of_call(function, args.iter()),
+            Expr::Call { function, args } => {
+                Self::of_call(function, args.iter()).with(Self::despite_label(function.def.name, args))
+            }
             Expr::AnyAll { function, left, array, .. } => {
                 Self::of_call(function, [&**left, &**array].into_iter())
             }
@@ -98,7 +142,55 @@ impl ContextReads {
 
     /// The settings by which values of a type are read from text.
     fn of_input(ty: &DataType) -> Self {
-        Self::of_output(ty).within(Self::TIMES)
+        let element = ty.base().element().unwrap_or_else(|| ty.clone()).base();
+        let has_versions = element == DataType::Oid || element.pg_name() == "hstore";
+        let version = if has_versions { Self::VERSION } else { Self::NONE };
+        Self::of_output(ty).within(Self::TIMES).with(Self::of_literal(ty)).with(version)
+    }
+
+    /// The settings that give a zone to a value of the type when it is read.
+    pub(crate) fn of_literal(ty: &DataType) -> Self {
+        let zone = Self::zone_of(ty);
+        if zone.is_empty() { zone } else { zone.with(Self::ABBREVIATIONS) }
+    }
+
+    /// What a call reads, whatever its volatility and its types: the abbreviation of a zone, or the version. A version
+    /// that only decides about an error does not count.
+    fn despite_label(name: &str, args: &[Expr]) -> Self {
+        let is = |e: &Expr, ty: DataType| e.ty().base().same_type(&ty);
+        let may_have =
+            |e: &Expr, part: &str| constant_text(e).is_none_or(|text| text.to_lowercase().contains(part));
+        match (name, args) {
+            ("timezone", [zone, _])
+            | ("date_trunc" | "date_add" | "date_subtract", [_, _, zone])
+            | ("make_timestamptz", [_, _, _, _, _, _, zone])
+                if zone.ty().base().is_string() =>
+            {
+                constant_text(zone).map_or(Self::ABBREVIATIONS, Self::of_zone_name)
+            }
+            ("to_timestamp", [_, format]) if may_have(format, "tz") => Self::ABBREVIATIONS,
+            ("^" | "pow" | "power", [base, _]) if is(base, DataType::Numeric(None)) => Self::VERSION,
+            ("width_bucket", [operand, _, _, _]) if is(operand, DataType::Float8) => Self::VERSION,
+            ("extract" | "date_part", [field, from])
+                if is(from, DataType::Interval) && may_have(field, "q") =>
+            {
+                Self::VERSION
+            }
+            ("to_number", [_, format]) if may_have(format, "v") => Self::VERSION,
+            ("format", [format, ..]) if constant_text(format).is_none_or(|text| text.contains('I')) => {
+                Self::VERSION
+            }
+            ("quote_ident", _) => Self::VERSION,
+            _ => Self::NONE,
+        }
+    }
+
+    fn of_zone_name(name: &str) -> Self {
+        if TimeZone::is_full_name(name) {
+            return Self::NONE;
+        }
+        let padded = format!("{:6}", name.to_ascii_uppercase());
+        ContextReads { abbreviation: padded.as_bytes().try_into().ok(), ..Self::ABBREVIATIONS }
     }
 
     /// The settings by which values of a type are printed.
@@ -122,7 +214,7 @@ impl ContextReads {
     }
 
     /// The time zone, if values of the type have one.
-    pub(crate) fn zone_of(ty: &DataType) -> Self {
+    fn zone_of(ty: &DataType) -> Self {
         Self::of_output(ty).within(Self::ZONE)
     }
 
@@ -160,5 +252,12 @@ impl ContextReads {
             _ if name.ends_with("_tz") || name.starts_with("JSON_") => printed.with(Self::ZONE),
             _ => printed,
         }
+    }
+}
+
+fn constant_text(e: &Expr) -> Option<&str> {
+    match e {
+        Expr::Const(Datum::Text(text), _) => Some(text),
+        _ => None,
     }
 }

@@ -128,10 +128,16 @@ impl Zone {
         offsets.all(|o| Some(o) == first)
     }
 
+    /// Each kind of time that has held or will hold.
+    pub(super) fn all_kinds(&self) -> impl Iterator<Item = &Kind> {
+        self.kinds.iter().chain(self.rule.iter().flat_map(Rule::kinds))
+    }
+
     /// Each offset that an abbreviation has stood for.
     pub(super) fn offsets_named(&self, abbreviation: &str) -> impl Iterator<Item = i32> {
-        let kinds = self.kinds.iter().chain(self.rule.iter().flat_map(Rule::kinds));
-        kinds.filter(move |kind| kind.name.eq_ignore_ascii_case(abbreviation)).map(|kind| kind.offset)
+        self.all_kinds()
+            .filter(move |kind| kind.name.eq_ignore_ascii_case(abbreviation))
+            .map(|kind| kind.offset)
     }
 
     /// The rule, where it holds already.

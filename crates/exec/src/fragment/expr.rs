@@ -8,7 +8,8 @@
 use std::sync::Arc;
 
 use meridian_datum::{
-    CastContext, DataType, ResolvedFunction, Volatility, decode_values, lookup_function, lookup_operator,
+    CastContext, DataType, ResolvedFunction, TimeZone, Volatility, decode_values, lookup_function,
+    lookup_operator,
 };
 use meridian_plan::Expr;
 
@@ -106,8 +107,7 @@ fn may_show_zone(scope: Scope<'_>, e: &Expr) -> bool {
 fn may_abbreviate_zone(scope: Scope<'_>, function: &ResolvedFunction, args: &[Expr]) -> bool {
     match (function.def.name, args) {
         ("timezone", [zone, _]) | ("date_trunc" | "date_add" | "date_subtract", [_, _, zone]) => {
-            let is_full_name = |name: &str| name.contains('/') || name.eq_ignore_ascii_case("UTC");
-            zone.ty().base().is_string() && !is_known_text(scope, zone, is_full_name)
+            zone.ty().base().is_string() && !is_known_text(scope, zone, TimeZone::is_full_name)
         }
         _ => false,
     }

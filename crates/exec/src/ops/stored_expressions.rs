@@ -25,8 +25,13 @@ pub(super) fn rows(stmt: &Statement) -> Result<Vec<Vec<Datum>>> {
                     .collect::<Vec<_>>()
             };
             for setting in reads.settings() {
-                let stored = stored.map_or(Datum::Null, |stored| stored.get(setting).into());
-                rows.push(row(setting.name(), [stored, setting.get(stmt.present_eval()).into()]));
+                let (stored, own) =
+                    (stored.map(|stored| stored.get(setting)), setting.get(stmt.present_eval()));
+                // Few sessions change these, and the search for damage passes over each object that is listed.
+                let is_usual = own == defaults.get(setting) && stored.as_ref() == Some(&own);
+                if !(setting.needs_version_6() && is_usual) {
+                    rows.push(row(setting.name(), [stored.map_or(Datum::Null, Datum::from), own.into()]));
+                }
             }
             rows.extend(reads.is_unrepeatable().then(|| row("unrepeatable", [Datum::Null, Datum::Null])));
         };
@@ -38,7 +43,7 @@ pub(super) fn rows(stmt: &Statement) -> Result<Vec<Vec<Datum>>> {
         if let Ok(generated) = generated_columns(catalog, table) {
             for (at, value) in generated.iter().filter(|(at, _)| !table.columns[*at].is_virtual) {
                 let stored = (!follows_writer(table, *at)).then_some(&defaults);
-                list("column", &table.columns[*at].name, ContextReads::of([value]), stored);
+                list("column", &table.columns[*at].name, ContextReads::of([value]).heeded(catalog), stored);
             }
         }
     }

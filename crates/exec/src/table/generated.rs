@@ -3,8 +3,9 @@
 use std::sync::Arc;
 
 use meridian_catalog::{CatalogSnapshot, TableDesc};
-use meridian_datum::{Datum, EvalContext, Result};
+use meridian_datum::{Datum, EvalContext, PostgresVersion, Result};
 use meridian_plan::{ContextReads, Expr, generated_columns, same_value};
+use meridian_types::Gate;
 
 use crate::eval::{Row, Scope};
 
@@ -20,6 +21,8 @@ pub(super) struct Generated {
     columns: Option<Arc<[(usize, Expr)]>>,
     /// The ordinals of those that read their writer's settings or clock. Their values cannot be computed again.
     of_writer: Vec<usize>,
+    /// `false` while older nodes, which compute all columns under version 15, may write rows.
+    heeds_version: bool,
 }
 
 impl Generated {
@@ -41,10 +44,15 @@ impl Generated {
             columns
                 .extend(column.missing.clone().map(|value| (ordinal, Expr::Const(value, column.ty.clone()))));
         }
-        let of_writer =
-            columns.iter().filter(|(at, e)| follows_writer(table, *at) && !ContextReads::of([e]).is_empty());
+        let of_writer = columns.iter().filter(|(at, e)| {
+            follows_writer(table, *at) && !ContextReads::of([e]).heeded(catalog).is_empty()
+        });
         let of_writer = of_writer.map(|(at, _)| *at).collect();
-        Ok(Generated { columns: (!columns.is_empty()).then(|| columns.into()), of_writer })
+        Ok(Generated {
+            columns: (!columns.is_empty()).then(|| columns.into()),
+            of_writer,
+            heeds_version: catalog.has(Gate::Sql6),
+        })
     }
 
     fn columns(&self) -> &[(usize, Expr)] {
@@ -71,12 +79,14 @@ impl Generated {
             return Ok(());
         }
         let assigned = Vec::from_iter(assigned);
+        let version = if self.heeds_version { writer.postgres_version() } else { PostgresVersion::V15 };
         let mut eval = EvalContext::with_formats(
             writer.time_zone.clone(),
             *writer.formats,
             writer.statement_timestamp,
             0,
-        );
+        )
+        .with_postgres_version(version);
         (*eval.date_style, eval.transaction_timestamp) = (*writer.date_style, writer.transaction_timestamp);
         for (ordinal, e) in self.columns().iter().filter(|(at, _)| self.of_writer.contains(at)) {
             let differs = |at: usize| old.is_none_or(|old| !same_value(&old[at], &new[at]));

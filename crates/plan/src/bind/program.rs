@@ -240,7 +240,7 @@ impl Compiler<'_> {
             reads = reads.with(ContextReads::of_node(e));
             // A literal was read in a zone. A series or an aggregate may use one too.
             if e.as_const().map_or(is_query, |value| !value.is_null()) && e.ty() != DataType::Record {
-                reads = reads.with(ContextReads::zone_of(&e.ty()));
+                reads = reads.with(ContextReads::of_literal(&e.ty()));
             }
             match e {
                 Expr::Param { index, ty } if *index < cols.len() => {

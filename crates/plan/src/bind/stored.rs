@@ -173,7 +173,7 @@ pub fn index_settings(
     reads: ContextReads,
     session: &EvalContext,
 ) -> IndexSettings {
-    IndexSettings::of(reads.settings().filter(|_| snapshot.has(Gate::Sql5)), session)
+    IndexSettings::of(reads.heeded(snapshot).settings().filter(|_| snapshot.has(Gate::Sql5)), session)
 }
 
 /// The condition of a partial index over the row: columns are ordinals. `None` for an index of all rows.

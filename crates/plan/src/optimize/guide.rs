@@ -67,7 +67,7 @@ impl Guide {
             walked: Vec::new(),
             values: steering.values.to_vec(),
             settings: steering.settings.to_vec(),
-            eval: Arc::new(own),
+            eval: Arc::new(own.with_postgres_version(eval.postgres_version())),
             notes: Some(Mutex::new(Notes { new_cols: next_col..next_col, ..Notes::default() })),
         }
     }
@@ -79,7 +79,7 @@ impl Guide {
         }
         let Some(mut notes) = self.notes().filter(|_| !reads.is_unrepeatable()) else { return false };
         notes.compared = notes.compared.with(reads);
-        reads.settings().all(|setting| setting.get(&self.eval) == index.settings.get(setting))
+        reads.agree(&self.eval, &index.settings)
     }
 
     /// Reads the compared settings from the session's own context, so that the plan is kept only for equal ones.

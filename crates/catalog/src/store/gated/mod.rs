@@ -24,7 +24,7 @@ const LATER_TYPES: [&str; 2] = ["tid", "cid"];
 type Refusal = fn(&[CatalogChange]) -> Result<(), CatalogError>;
 
 /// Each check applies until its gate opens.
-const REFUSALS: [(Gate, Refusal); 13] = [
+const REFUSALS: [(Gate, Refusal); 14] = [
     (Gate::Catalog4, refuse_numbered_definitions),
     (Gate::Sql4, refuse_newer_sql),
     (Gate::Families, refuse_shared_tables),
@@ -36,6 +36,7 @@ const REFUSALS: [(Gate, Refusal); 13] = [
     (Gate::Migrations4, refuse_schedules),
     (Gate::Sql6, refuse_connector_hints),
     (Gate::Sql6, refuse_index_parts),
+    (Gate::Sql6, refuse_later_index_settings),
     (Gate::Sql6, refuse_trigrams_of_citext),
     (Gate::Catalog3, refuse_later_features),
 ];
@@ -163,6 +164,22 @@ fn refuse_index_settings(changes: &[CatalogChange]) -> Result<(), CatalogError> 
     };
     match changes.iter().any(has_settings) {
         true => Err(CatalogError::Gated { feature: "an index that depends on settings" }),
+        false => Ok(()),
+    }
+}
+
+/// Refuses indexes with settings that nodes below version 6 do not know. Only a backup can have them.
+fn refuse_later_index_settings(changes: &[CatalogChange]) -> Result<(), CatalogError> {
+    let has_settings = |change: &CatalogChange| match change {
+        CatalogChange::CreateTable(table) | CatalogChange::ReplaceTable(table) => {
+            table.indexes.iter().any(|index| index.settings.needs_version_6())
+        }
+        _ => false,
+    };
+    match changes.iter().any(has_settings) {
+        true => Err(CatalogError::Gated {
+            feature: "an index that depends on postgres_version or timezone_abbreviations",
+        }),
         false => Ok(()),
     }
 }
