@@ -24,7 +24,7 @@ use super::guards::Guards;
 use super::membership::{ArrayCache, is_membership};
 use super::{Row, Scope};
 use crate::context::{Ctx, Statement};
-use crate::later_formats::is_volatile_routine;
+use crate::later_formats::{is_set_config, is_volatile_routine};
 use crate::ops;
 
 shortcut! {
@@ -298,16 +298,18 @@ impl<'e> Asked<'e> {
         for e in exprs {
             let before = asked.subqueries.len();
             let has_calls = asked.look(e);
-            if has_calls {
+            let own = &mut asked.subqueries[before..];
+            // `set_config` is then made like a call, so that the subqueries behind it can follow it.
+            let sets = !own.is_empty() && e.any(&mut is_set_config);
+            if has_calls || sets {
                 asked.calls.push(e);
             }
-            let own = &mut asked.subqueries[before..];
             if own.is_empty() {
                 continue;
             }
             if !e.is_volatile() && own.len() <= GUARDED_MAX {
                 own.iter_mut().for_each(|(s, guards)| *guards = Guards::of(e, s));
-            } else if has_calls && e.any(&mut is_volatile_routine) {
+            } else if sets || has_calls && e.any(&mut is_volatile_routine) {
                 // The function may change a setting that the subqueries read.
                 own.iter_mut().for_each(|(_, guards)| guards.await_call = true);
             }
