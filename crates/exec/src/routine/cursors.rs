@@ -70,8 +70,28 @@ impl Cursor {
 
     /// The position, for `WHERE CURRENT OF`.
     pub fn place(&self) -> CursorPlace {
-        let key = self.at.checked_sub(1).and_then(|at| self.read.keys.as_ref()?.get(at));
+        let key = self.at.checked_sub(1).and_then(|at| self.read.keys.as_ref()?.get(self.origin(at)?));
         CursorPlace { scan: self.read.rows.scan.clone(), key: key.filter(|_| !self.is_revived).cloned() }
+    }
+
+    /// The number that one of its rows has among those of the query.
+    fn origin(&self, at: usize) -> Option<usize> {
+        self.postponed.as_ref().map_or(Some(at), |postponed| postponed.origin(at))
+    }
+
+    /// How many rows it is known to have.
+    fn count(&self) -> usize {
+        let filtered = self.postponed.as_ref().filter(|postponed| postponed.has_conditions());
+        filtered.map_or(self.read.rows.rows.len(), |postponed| postponed.count)
+    }
+
+    /// How many rows must be known for a move.
+    fn rows_for(&self, direction: Direction) -> usize {
+        match direction {
+            Direction::Relative(by) | Direction::Counted(by) => self.at.saturating_add_signed(by as isize),
+            Direction::Absolute(..0) if !self.scrolls => 0,
+            Direction::Absolute(n) => usize::try_from(n).unwrap_or(usize::MAX),
+        }
     }
 
     /// A row as the query has given it, counted from 0.
@@ -98,7 +118,7 @@ impl Cursor {
                 Some(postponed) => postponed.row(at)?,
                 None => self.row_as_read(at)?,
             };
-            Some(self.with_key(row, at))
+            Some(self.with_key(row, self.origin(at)?))
         })
     }
 }
@@ -378,16 +398,13 @@ impl<'h, 'b> Run<'h, 'b> {
         Ok(())
     }
 
-    /// The rows that a move needs, if the cursor's query has yet to give some of them.
+    /// The rows that a move needs, if the cursor's query has yet to give some of them, or they have yet to pass its conditions.
     fn rows_lacking(&self, name: &str, direction: Direction) -> Option<usize> {
-        self.open_query.as_ref().filter(|(running, _)| running == name)?;
-        let (at, count) =
-            self.cursors(|cursors| cursors.open.get(name).map(|open| (open.at, open.read.rows.rows.len())))?;
-        let wanted = match direction {
-            Direction::Relative(by) | Direction::Counted(by) => at.saturating_add_signed(by as isize),
-            Direction::Absolute(n) => usize::try_from(n).unwrap_or(usize::MAX),
-        };
-        (wanted > count).then_some(wanted)
+        self.cursors(|cursors| {
+            let open = cursors.open.get(name)?;
+            let wanted = open.rows_for(direction);
+            (wanted > open.count()).then_some(wanted)
+        })
     }
 
     /// How many rows a move passes over besides those that it counts.
@@ -433,12 +450,15 @@ impl<'h, 'b> Run<'h, 'b> {
             Direction::Absolute(n) => Direction::Absolute(n * times),
         };
         if let Some(wanted) = self.rows_lacking(&name, direction) {
-            Box::pin(self.fill_cursor(wanted)).await?;
+            if self.open_query.as_ref().is_some_and(|(running, _)| *running == name) {
+                Box::pin(self.fill_cursor(wanted)).await?;
+            }
+            Box::pin(self.compute_postponed(&name, wanted)).await?;
         }
         let skipped = self.rows_to_skip(&name, direction);
         let moved = self.cursors(|cursors| {
             let open = cursors.open.get_mut(&name)?;
-            let count = open.read.rows.rows.len() as i64;
+            let count = open.count() as i64;
             let to = match direction {
                 Direction::Relative(by) | Direction::Counted(by) => {
                     (open.at as i64).saturating_add(by).saturating_add(skipped as i64)

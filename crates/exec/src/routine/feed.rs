@@ -44,6 +44,8 @@ impl Drop for Rest {
 
 /// The rows of one loop, in the order of the fields.
 pub(super) struct Feed {
+    /// Rows whose postponed calls are made.
+    complete: VecDeque<Vec<Datum>>,
     rows: std::vec::IntoIter<Vec<Datum>>,
     batches: VecDeque<Batch>,
     /// The next row of the first batch.
@@ -53,8 +55,6 @@ pub(super) struct Feed {
     error: Option<SqlError>,
     /// What `rows` still lack. A query with effects has run to its end, so it has left no batches.
     postponed: Option<Box<Postponed>>,
-    /// How many of the next rows lack nothing.
-    complete: usize,
     /// How many rows the next fetch completes, and each one after it.
     fetched: (usize, usize),
 }
@@ -65,18 +65,17 @@ impl Feed {
         let batches = rest.as_mut().and_then(|rest| rest.first.take()).into_iter().collect();
         let (rows, postponed) = (std::mem::take(&mut result.rows).into_iter(), result.postponed.take());
         let fetched = if prefetches { PREFETCH } else { (1, 1) };
-        Feed { rows, batches, at: 0, rest, error: None, postponed, complete: 0, fetched }
+        Feed { rows, batches, at: 0, rest, error: None, postponed, complete: VecDeque::new(), fetched }
     }
 
     /// How many rows to [complete](Run::complete_rows) before the next one is taken, if any.
     pub(super) fn due(&mut self) -> Option<usize> {
-        let is_due = self.postponed.is_some() && self.complete == 0;
+        let is_due = self.postponed.is_some() && self.complete.is_empty();
         is_due.then(|| std::mem::replace(&mut self.fetched.0, self.fetched.1))
     }
 
     pub(super) async fn next(&mut self) -> Result<Option<Vec<Datum>>> {
-        if let Some(row) = self.rows.next() {
-            self.complete = self.complete.saturating_sub(1);
+        if let Some(row) = self.complete.pop_front().or_else(|| self.rows.next()) {
             return Ok(Some(row));
         }
         loop {
@@ -117,13 +116,11 @@ impl Run<'_, '_> {
     pub(super) async fn complete_rows(&mut self, feed: usize, count: usize) -> Result<()> {
         let Some(postponed) = self.feeds[feed].postponed.clone() else { return Ok(()) };
         let mut memory = self.host.statement().memory.reservation();
-        for at in self.feeds[feed].complete..count.min(self.feeds[feed].rows.len()) {
-            let mut row = std::mem::take(&mut self.feeds[feed].rows.as_mut_slice()[at]);
-            self.complete_row(&postponed, &mut row).await?;
+        while self.feeds[feed].complete.len() < count {
+            let Some(row) = self.feeds[feed].rows.next() else { break };
+            let Some(row) = self.complete_row(&postponed, row).await? else { continue };
             memory.grow(row.iter().map(Datum::heap_size).sum())?;
-            let own = &mut self.feeds[feed];
-            own.rows.as_mut_slice()[at] = row;
-            own.complete = at + 1;
+            self.feeds[feed].complete.push_back(row);
         }
         Ok(())
     }

@@ -68,11 +68,6 @@ impl<'h, 'b> Run<'h, 'b> {
             Over::Rows { targets, source } => {
                 let mut rows = self.source(source, Wanted::AsAsked).await?;
                 rows.check_opened()?;
-                if rows.rows.is_empty() && self.rest.is_none() {
-                    // As after SELECT INTO, the targets do not keep an earlier row.
-                    let values = vec![Datum::Null; rows.fields.len()];
-                    Box::pin(self.put_row(targets, RowValue { fields: rows.fields.clone(), values })).await?;
-                }
                 let writes = usize::from(rows.are_of_write());
                 let feed = Feed::new(&mut rows, self.rest.take(), self.host.is_atomic());
                 self.writing_loops += writes;
@@ -263,6 +258,11 @@ impl<'h, 'b> Run<'h, 'b> {
                     break;
                 }
             }
+        }
+        if !runs && cursor.is_none() {
+            // As after SELECT INTO, the targets do not keep an earlier row.
+            let values = vec![Datum::Null; fields.len()];
+            Box::pin(self.put_row(targets, RowValue { fields: fields.clone(), values })).await?;
         }
         self.set_found(runs)?;
         Ok(end)

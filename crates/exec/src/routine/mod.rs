@@ -30,6 +30,7 @@ mod parts;
 mod plans;
 mod postponed;
 mod returns;
+mod split;
 mod sql;
 mod stack;
 mod steps;

@@ -111,9 +111,7 @@ impl<'h, 'b> Run<'h, 'b> {
         }
         let custom = self.custom_plan(query, &params)?;
         let query = custom.as_ref().map_or(query, |custom| &custom.query);
-        let postpones =
-            wanted == Wanted::AsFetched || wanted == Wanted::AsAsked && Postponed::suits(&query.planned);
-        let split = postpones.then(|| Postponed::split(&query.planned, &params)).flatten();
+        let split = Postponed::split(&query.planned, &params, &self.host.statement().catalog, wanted);
         let (opening, postponed) =
             split.map(|(rest, calls)| (Box::new(query.with_plan(rest)), Box::new(calls))).unzip();
         let query = opening.as_deref().unwrap_or(query);

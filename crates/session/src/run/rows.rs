@@ -6,7 +6,7 @@ use std::sync::Arc;
 use async_trait::boxed;
 use meridian_datum::{Batch, Datum, SqlError};
 use meridian_exec::copy::{CopyIn, CopyOut};
-use meridian_exec::routine::Postponed;
+use meridian_exec::routine::{Postponed, Wanted};
 use meridian_exec::{CompiledPoint, CursorPlace, CursorScan, Source, Statement, contained};
 use meridian_plan::PlannedStatement;
 use meridian_plan::ddl::{Copy, CopyDirection, CopyKind};
@@ -204,12 +204,14 @@ impl Session {
         // As in PostgreSQL, a write is complete before its first row is sent. Drivers may never fetch the others.
         let is_eager = is_eager || planned.tag != Tag::Select;
         // Postponed calls run on the session's thread, and in the transaction's present.
-        let postpones =
-            !is_eager && !planned.is_costly && planned.as_of.is_none() && Postponed::suits(planned);
-        let split = postpones.then(|| Postponed::split(planned, &params)).flatten();
+        let has_calls = !is_eager && (planned.has_effects || planned.calls_volatile);
+        let postpones = has_calls && !planned.is_costly && planned.as_of.is_none();
+        let split = postpones
+            .then(|| Postponed::split(planned, &params, &self.snapshot(), Wanted::AsAsked))
+            .flatten();
         let (rest, postponed) = split.map(|(rest, postponed)| (Arc::new(rest), postponed)).unzip();
         let statement = self.begin(rest.as_ref().unwrap_or(planned), params).await?.share();
-        if !is_eager && postponed.is_none() && (planned.has_effects || planned.calls_volatile) {
+        if has_calls && postponed.is_none() {
             // Calls that stay in the query are at least not made a batch ahead.
             statement.take_single_rows();
         }

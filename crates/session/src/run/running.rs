@@ -223,6 +223,9 @@ impl Running {
                 if let Err(e) = &rows {
                     (self.waiting, self.execution, self.error) = (None, None, Some(e.clone()));
                 }
+                if rows.as_ref().is_ok_and(Batch::is_empty) {
+                    continue;
+                }
                 return rows.map(Some);
             }
             let Some(batch) = self.read().await? else {

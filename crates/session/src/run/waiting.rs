@@ -50,21 +50,25 @@ impl Waiting {
         self.rows.push(statement, batch).await
     }
 
-    /// Makes the calls for the next rows: at least one, and `most` at most. It must not be empty.
+    /// Makes the calls for the next rows, until `most` have passed its conditions. Perhaps none does. It must not be empty.
     pub(super) async fn complete(&mut self, most: u64) -> Result<Batch, SqlError> {
         self.statement.checkpoint().await?;
         let (batch, first) = self.rows.find(&self.statement, self.done).await?;
-        let (mut rows, mut bytes) = (Vec::new(), 0);
+        let (mut rows, mut bytes, mut tested) = (Vec::new(), 0, 0);
         for at in first..batch.len() {
             let mut row = batch.row(at);
-            self.postponed.complete(&self.statement, &mut row).await?;
+            tested += 1;
+            if !self.postponed.complete(&self.statement, &mut row).await? {
+                self.statement.checkpoint().await?;
+                continue;
+            }
             bytes += row.iter().map(Datum::heap_size).sum::<usize>();
             rows.push(row);
             if rows.len() as u64 >= most || bytes >= BATCH_BYTES_MAX {
                 break;
             }
         }
-        self.done += rows.len() as u64;
+        self.done += tested;
         batch_of(&self.statement, rows.into_iter())
     }
 }
