@@ -52,6 +52,10 @@ impl Session {
 
     /// Makes one attempt to commit. If the store refuses, the transaction stays open for a retry or a rollback.
     pub(crate) async fn commit(&mut self) -> Result<(), SqlError> {
+        // A command such as DO may have written without a query of its own.
+        if self.has_unlocked_reads() {
+            self.validate_unlocked_reads().await?;
+        }
         let tables = crate::carry::tables_with_new_actions(&self.txn);
         // The transaction's own settings end with it.
         let services = (!tables.is_empty()).then(|| Box::new(self.ddl_services()));

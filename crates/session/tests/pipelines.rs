@@ -156,6 +156,30 @@ async fn a_pipeline_loses_no_update_above_read_committed() {
 }
 
 #[tokio::test]
+async fn a_pipeline_without_a_journal_validates_its_reads() {
+    let (read, write) = ("select n from a where id = 1", "update b set m = m + 1");
+    let in_routine = "do $$ begin update b set m = m + 1; end $$";
+    for level in ["serializable", "repeatable read"] {
+        for rest in [&[write][..], &["begin", write, "commit"], &[in_routine]] {
+            let world = World::new().await;
+            let (mut s, mut other) = (shop(&world).await, world.session().await);
+            run_block(&mut s, &format!("set default_transaction_isolation = '{level}'")).await;
+            run_block(&mut s, "set transparent_retry_limit = '1kB'").await;
+            s.parse("read", read, &[]).await.unwrap();
+            for (rival, m) in [("update a set n = n + 5", "20"), ("select 1", "21")] {
+                for _ in 0..100 {
+                    assert!(execute(&mut s, "read", 0).await.ends_with("SELECT 1\n"));
+                }
+                run_block(&mut other, rival).await;
+                pipeline(&mut s, rest).await;
+                run_block(&mut s, "rollback").await;
+                assert_eq!(value(&mut s, "select m from b").await, m, "{level}, {rest:?}, {rival}");
+            }
+        }
+    }
+}
+
+#[tokio::test]
 async fn a_pipeline_writes_after_outdated_reads_at_read_committed() {
     for read in ["select nextval('ids'), n from a", "select set_config('app.n', n::text, true) from a"] {
         let world = World::new().await;

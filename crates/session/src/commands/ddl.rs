@@ -278,6 +278,7 @@ impl Session {
         }
         let params = self.txn.open_mut().map(|t| std::mem::take(&mut t.calls.params));
         let mut statement = self.statement(planned, params.unwrap_or_default())?;
+        self.validate_unlocked_reads().await?;
         let services = self.ddl_services();
         let t = &mut self.txn;
         if !ddl.is_temporary() {
@@ -564,6 +565,7 @@ pub(crate) async fn guard_tables(session: &mut Session, tables: BTreeSet<TableId
     }
     let statement =
         session.statement(&Arc::new(meridian_services::unattended::write_placeholder()), Vec::new())?;
+    session.validate_unlocked_reads().await?;
     let (services, t) = (session.ddl_services(), &mut session.txn);
     session.client.view.write_locks.note_guarded(tables.iter().map(|id| (*id).into()));
     t.guard(tables, &services, &session.client.view.notices);

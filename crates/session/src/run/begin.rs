@@ -106,6 +106,9 @@ impl Session {
             // This allocates first, where `Arc::new` would copy the large statement twice.
             Begun(Arc::new_cyclic(|_| Statement::new(planned.clone(), environment)))
         };
+        if self.has_unlocked_reads() {
+            self.validate_unlocked_reads().await?;
+        }
         if !planned.is_read_only && !self.txn.available.is_at_base() {
             begun.lock_targets().await?;
         }
@@ -179,6 +182,9 @@ impl Session {
             meridian_kv_api::trips::forbid();
         }
         self.client.begin_kv(&mut self.txn, &self.temporary, &self.past, planned, &effective)?;
+        if self.txn.attempt.kv_serves_reads {
+            self.txn.attempt.unlocked_reads.add(planned);
+        }
         let eval = self.client.volatile.eval(&self.client.context(&self.txn), seed);
         let memory = MemoryAccount::new(
             self.client.shared.memory_limits(&effective, self.client.memory.supervisor.account()),

@@ -15,6 +15,7 @@ mod scaffolds;
 pub(crate) mod state;
 pub(crate) mod store;
 pub(crate) mod turns;
+mod unlocked_reads;
 mod writes;
 
 use std::sync::Arc;
@@ -39,6 +40,7 @@ use crate::txn::lasting::Lasting;
 use crate::txn::redo::{Effect, Effects};
 use crate::txn::state::{State, Transition};
 use crate::txn::store::Outlook;
+use crate::txn::unlocked_reads::UnlockedReads;
 
 /// A transaction as the client sees it, through all of its attempts.
 ///
@@ -131,6 +133,7 @@ pub(crate) struct Attempt {
     pub(crate) kv_is_spent: bool,
     /// The spent snapshot still serves the later reads of a pipeline.
     pub(crate) kv_serves_reads: bool,
+    pub(crate) unlocked_reads: UnlockedReads,
     /// The store's transaction may take an old snapshot.
     pub(crate) began_stale: bool,
     /// A statement may have read a table.
@@ -162,6 +165,7 @@ meridian_exec::declare_parts!(Attempt {
     lock_timeout: (Restored, Unobservable),
     kv_is_spent: (Restored, Unobservable),
     kv_serves_reads: (Restored, Unobservable),
+    unlocked_reads: (Unobservable, Unobservable),
     began_stale: (Unobservable, Unobservable),
     has_read_tables: (Restored, Unobservable),
     has_nested_execute: (Unobservable, Unobservable),

@@ -259,10 +259,16 @@ impl Txn {
     }
 
     /// Precedes the first write or the BEGIN of a pipeline. Returns a conflict if its reads took no locks, so that the
-    /// retry repeats them. If the journal is lost, the pipeline proceeds and those reads are not validated.
+    /// retry repeats them. If the journal is lost, the read-write transaction validates their tables instead.
     pub(crate) fn leave_snapshots(&mut self) -> Result<(), SqlError> {
         let is_pipeline = !self.is_explicit() && self.outlook == Outlook::Unknown;
-        if !is_pipeline || self.journal.lost().is_some() || self.modes.read_only {
+        if !is_pipeline || self.modes.read_only {
+            return Ok(());
+        }
+        if self.journal.lost().is_some() {
+            if self.attempt.kv_serves_reads {
+                self.attempt.unlocked_reads.since = self.snapshot_timestamp();
+            }
             return Ok(());
         }
         self.outlook = Outlook::MayWrite;
@@ -273,6 +279,6 @@ impl Txn {
 }
 
 /// A row read without a lock may have changed since.
-fn reads_without_locks() -> SqlError {
+pub(super) fn reads_without_locks() -> SqlError {
     sql_error(KvError::Retry { reason: RetryReason::LocksLost })
 }

@@ -30,6 +30,7 @@ impl Session {
             ..Locking::PLAIN
         };
         let statement = self.statement(&Arc::new(write_placeholder()), Vec::new())?;
+        self.validate_unlocked_reads().await?;
         meridian_introspection::check_dump_of_tables(tables, &*self.client.view)?;
         if is_writer {
             let ids: Vec<ObjectId> =
