@@ -304,6 +304,9 @@ impl DdlServices {
         catalog: Arc<CatalogSnapshot>,
         planned: &Arc<PlannedStatement>,
     ) -> Statement {
+        let mut eval = self.context.eval(self.random);
+        // `uuidv7()` ascends from row to row only with this state.
+        eval.draws = Some(Arc::default());
         let environment = Environment {
             txn,
             kv: self.kv.clone(),
@@ -312,7 +315,7 @@ impl DdlServices {
             session: self.session.clone(),
             cancel: self.cancel.clone(),
             memory: MemoryAccount::new(self.memory.clone()),
-            eval: self.context.eval(self.random),
+            eval,
             params: Vec::new(),
             deferred: Deferred::of_schema_change(),
         };
