@@ -46,9 +46,10 @@ pub(crate) fn rows(ctx: Context<'_>, table: &VirtualTable) -> Rows {
             crate::pg_catalog::collations::standard_view(ctx, table)
         }
         "character_sets" => character_sets(ctx, table),
-        "column_udt_usage" | "column_domain_usage" => part_of(ctx, table, "columns"),
+        "column_udt_usage" => part_of(ctx, table, "columns"),
+        "column_domain_usage" => types::of_owned_types(ctx, table, "domain", part_of(ctx, table, "columns")),
         "domains" => types::domains(ctx, table),
-        "domain_udt_usage" => part_of(ctx, table, "domains"),
+        "domain_udt_usage" => types::of_owned_types(ctx, table, "udt", part_of(ctx, table, "domains")),
         "domain_constraints" => types::domain_constraints(ctx, table),
         "user_defined_types" => types::composites(ctx, table),
         "attributes" => types::attributes(ctx, table),

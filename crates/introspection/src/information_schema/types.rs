@@ -7,7 +7,7 @@ use super::routines::{all_routines, specific_name};
 use super::shape::{measure_type, name_collation, name_type};
 use super::{catalog, concerns, schema_of, viewer};
 use crate::functions::shown_text;
-use crate::pg_catalog::maker::{Maker, int, text, yes_no};
+use crate::pg_catalog::maker::{Maker, int, position, text, yes_no};
 use crate::pg_catalog::relations::columns;
 use crate::pg_catalog::{Context, Rows, user_types, views};
 
@@ -46,7 +46,10 @@ pub(super) fn domain_constraints(ctx: Context<'_>, table: &VirtualTable) -> Rows
         "constraint_catalog constraint_schema constraint_name domain_catalog domain_schema domain_name is_deferrable \
          initially_deferred",
     );
-    for (desc, name) in user_types::domain_not_nulls(ctx) {
+    let who = viewer(ctx);
+    for (desc, name) in
+        user_types::domain_not_nulls(ctx).filter(|(desc, _)| concerns(ctx, &who, desc.head.id))
+    {
         let (schema, no, of) = (schema_of(ctx, &desc.head), yes_no(false), text(&*desc.head.name));
         rows.push([catalog(ctx), schema.clone(), text(name), catalog(ctx), schema, of, no.clone(), no]);
     }
@@ -58,6 +61,26 @@ pub(super) fn domain_constraints(ctx: Context<'_>, table: &VirtualTable) -> Rows
         }
     }
     rows.finish()
+}
+
+/// Keeps the rows about types that the role owns. The columns `PREFIX_schema` and `PREFIX_name` name each row's type.
+pub(super) fn of_owned_types(ctx: Context<'_>, table: &VirtualTable, prefix: &str, mut rows: Rows) -> Rows {
+    let (who, snapshot) = (viewer(ctx), ctx.scope.snapshot);
+    if who.is_superuser() {
+        return rows;
+    }
+    let [schema, name] = ["schema", "name"].map(|part| position(table, &format!("{prefix}_{part}")));
+    let type_of = |row: &[Datum]| {
+        let database = snapshot.database(ctx.scope.session.database())?;
+        let schema = snapshot.schema(database.id, row[schema].expect_str()?)?.id;
+        let name = row[name].expect_str()?;
+        // An array has the owner of its element.
+        let found =
+            snapshot.type_in(schema, name).or_else(|| snapshot.type_in(schema, name.strip_prefix('_')?));
+        found.map(Object::id)
+    };
+    rows.retain(|row| type_of(row).is_some_and(|id| who.owns(snapshot, id)));
+    rows
 }
 
 /// `user_defined_types`
