@@ -185,6 +185,7 @@ pub(crate) fn only_value(statement: &ParsedStatement) -> Option<&ast::Expr> {
     };
     let is_bare = select.from.is_empty()
         && select.selection.is_none()
+        && !crate::bind::has_sets(&select.group_by)
         && select.having.is_none()
         && select.distinct.is_none()
         && query.with.is_none()

@@ -41,7 +41,7 @@ pub(super) fn is_plain(e: &ast::Expr) -> bool {
 }
 
 /// `true` if GROUP BY has grouping sets.
-pub(super) fn has_sets(g: &GroupByExpr) -> bool {
+pub(crate) fn has_sets(g: &GroupByExpr) -> bool {
     let GroupByExpr::Expressions(exprs, _) = g else { return false };
     crate::parse::markers::grouping_keys(exprs).1.iter().any(|e| match e {
         // `GROUP BY ()` makes one group of all rows, also of none.

@@ -163,6 +163,7 @@ pub use ddl::with_columns_replaced;
 pub(crate) use ddl::{BoundDdl, DdlBinder};
 pub use doubts::{Doubt, doubtful_definitions};
 pub(crate) use expr::{conjunction, disjunction};
+pub(crate) use group::has_sets;
 pub(crate) use moment::check_past_queries;
 pub(crate) use query::{BoundQuery, Consumer, OutCol};
 pub(crate) use routine::variables_scope;
