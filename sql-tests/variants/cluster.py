@@ -3,6 +3,7 @@
 import os
 import re
 import subprocess
+import threading
 import time
 from collections.abc import Mapping, Sequence
 from functools import cache
@@ -31,6 +32,8 @@ class Cluster:
         ports = ["--pg-port", str(port + 1), "--http-port", str(port + 11)]
         self.command = [str(binary()), "demo", "--data", str(folder / "data"), *ports, *flags]
         self.process: subprocess.Popen[bytes] | None = None
+        # The relay's threads restart the cluster, and may do so while the run closes it.
+        self.lock, self.is_closed = threading.Lock(), False
 
     @property
     def is_running(self) -> bool:
@@ -38,10 +41,13 @@ class Cluster:
 
     def start(self) -> None:
         printed = self.folder / "out"
-        with printed.open("w") as out, self.log.open("a") as log:
-            self.process = subprocess.Popen(
-                self.command, stdin=subprocess.DEVNULL, stdout=out, stderr=log, env={**os.environ, **self.variables}
-            )
+        with self.lock:
+            if self.is_closed:
+                raise OSError("the run has ended")
+            with printed.open("w") as out, self.log.open("a") as log:
+                self.process = subprocess.Popen(
+                    self.command, stdin=subprocess.DEVNULL, stdout=out, stderr=log, env={**os.environ, **self.variables}
+                )
         deadline = time.monotonic() + START_SECONDS
         while not re.search(r"^ready", printed.read_text(), re.MULTILINE):
             if not self.is_running or time.monotonic() > deadline:
@@ -52,6 +58,12 @@ class Cluster:
         if self.process:
             self.process.kill()
             self.process.wait()
+
+    def close(self) -> None:
+        """Kills it for good. A statement that is under way then loses its node, and must not start another."""
+        with self.lock:
+            self.is_closed = True
+            self.kill()
 
     def panics(self) -> dict[str, str]:
         """The message of a panic in each source file."""

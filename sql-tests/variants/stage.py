@@ -52,5 +52,6 @@ def stage(deal: Deal, script: str, port: int, crossings: Path) -> Iterator[Relay
                 relay.faults[THE_END] = str(fault)
             relay.faults.update({f"a panic in {file}": message for file, message in cluster.panics().items()})
         finally:
+            # The cluster comes first, because a second signal may end the wait for the relay's threads.
+            cluster.close()
             relay.close()
-            cluster.kill()

@@ -1,7 +1,9 @@
 """The parts of the runner that need no server, and the recorded lists."""
 
+import tempfile
 import unittest
 from collections import Counter
+from contextlib import suppress
 from pathlib import Path
 from unittest import mock
 
@@ -110,6 +112,25 @@ class Judging(unittest.TestCase):
         ]:
             outcome = Outcome(failures=dict.fromkeys(failed, "wrong"), judged=judged)
             self.assertEqual(len(runs.judge(file, Deal(items, seed), outcome, main.Row())), complaints, (items, failed))
+
+
+class Ending(unittest.TestCase):
+    def test_a_statement_that_outlasts_the_run_starts_no_server(self):
+        with tempfile.TemporaryDirectory() as folder:
+            node = Path(folder) / "node"
+            node.write_text("#!/bin/sh\necho ready\nexec sleep 60\n")
+            node.chmod(0o700)
+            stand_ins = mock.patch.multiple(stage, Session=mock.Mock(), has_variants=lambda: False)
+            with stand_ins, mock.patch("cluster.binary", lambda: node), mock.patch("relay.Relay.listen"):
+                with suppress(KeyboardInterrupt), stage.stage(Deal((), 1), "", 0, Path()) as relay:
+                    self.addCleanup(relay.cluster.kill)
+                    raise KeyboardInterrupt
+                # A statement that has lost its node restarts it, while the run's folder is still being removed.
+                relay.cluster.folder = Path(folder)
+                relay.cluster.log = Path(folder) / "log"
+                with suppress(OSError):
+                    relay.cluster.start()
+                self.assertFalse(relay.cluster.is_running)
 
 
 class Lists(unittest.TestCase):
