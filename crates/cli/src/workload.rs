@@ -3,14 +3,19 @@
 
 use std::fs::File;
 use std::io::BufWriter;
+use std::pin::pin;
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
 use meridian_workload::tpcc::{self, Layout, Pace, Scale};
 use meridian_workload::{Counts, Options, Recorder, Workload, WorkloadError, places};
+use tokio::signal::ctrl_c;
 
 use crate::args::{WorkloadInit, WorkloadRun, WorkloadStep};
 use crate::proof::complain;
+
+/// What a shell reports of a process that Ctrl-C has ended.
+const INTERRUPTED: i32 = 130;
 
 pub(crate) async fn workload(step: WorkloadStep) -> ExitCode {
     if let Some(misuse) = misuse(&step) {
@@ -99,11 +104,21 @@ fn options(args: &WorkloadRun) -> Options {
     Options { places: places(&args.target.url), clients, seed, limit, isolation }
 }
 
+/// Prints a line each second, until the duration has passed or Ctrl-C ends the run early.
 async fn print_progress(duration: Duration, line: impl Fn(&mut Counts) -> String) {
     let began = Instant::now();
     let mut before = Counts::default();
+    let mut interrupt = pin!(ctrl_c());
     while let Some(left) = duration.checked_sub(began.elapsed()) {
-        tokio::time::sleep(left.min(Duration::from_secs(1))).await;
-        println!("{}", line(&mut before));
+        tokio::select! {
+            () = tokio::time::sleep(left.min(Duration::from_secs(1))) => println!("{}", line(&mut before)),
+            _ = &mut interrupt => break,
+        }
     }
+    // The signal's default action does not come back, and the final checks can take minutes.
+    tokio::spawn(async {
+        if ctrl_c().await.is_ok() {
+            std::process::exit(INTERRUPTED);
+        }
+    });
 }
