@@ -54,10 +54,10 @@ class Meridian(Group):
     def start_node(self, node: int, *flags: str, **variables: str) -> None:
         """Also starts a node again that has ended. The variables are added to its environment."""
         peers = ",".join(self.at(PEERS, peer) for peer in range(self.size))
+        source = ["--time-masters", ",".join(self.masters())] if self.masters() else []
         self.spawn(f"node{node}", self.binary, "start", "--insecure", "--data", f"node{node}", "--join", peers,
                    "--pg", self.at(SQL, node), "--http", self.at(HTTP, node), "--listen", self.at(PEERS, node),
-                   "--time-masters", ",".join(self.masters()), *flags,
-                   env=os.environ | self.variables.get(node, {}) | variables)
+                   *source, *flags, env=os.environ | self.variables.get(node, {}) | variables)
 
     def start_world(self, nodes: int, *flags: str) -> None:
         self.spawn("demo", self.binary, "demo", "--latency", "world", "--nodes", str(nodes), "--data", "demo",
