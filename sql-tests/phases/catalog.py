@@ -87,6 +87,14 @@ def outside(name: str, tier: str, choice: str, cores: float, server: Path) -> Ph
     return needing("faults", Phase(name, tier, command, cores, programs=[server, SHARED / "faults"], reads=reads))
 
 
+def machines(name: str, earlier: str, server: Path) -> Phase:
+    """The drill on emulated machines, with a package of the server. `earlier` is its further argument."""
+    package = '"$(deploy/debian/build "$MERIDIAN_BIN")"'
+    command = f"sql-tests/drills/machines ../shared {package} {earlier}"
+    programs = [server, SHARED / "guests"]
+    return needing("guests", Phase(name, DRILLS, command, ALL_CORES, programs=programs, reads=[*SCRIPTS, "docs"]))
+
+
 def scripts(server: Path) -> Iterator[Phase]:
     """A check is left to `make drills` unless it says `in_ci`."""
 
@@ -229,6 +237,9 @@ def scripts(server: Path) -> Iterator[Phase]:
     yield drill("Compose", "compose", ALL_CORES)
     yield drill("Kubernetes", "kubernetes", ALL_CORES)
     yield drill("the Helm chart", "helm", ALL_CORES)
+    yield machines("three machines without a time daemon", "", server)
+    released = '"$(dirname "$(sql-tests/release-before --release)")"/meridian_*.deb'
+    yield machines("the package's upgrade on three machines", released, server)
     yield drill("the console in a browser", "console", ALL_CORES)
 
 
