@@ -22,7 +22,9 @@ pub(crate) trait Reader: Sync {
     fn core(&self) -> &Core;
 
     /// Called before the shards are asked, with whether all of the operation lies in one shard.
-    fn before_round(&self, is_one_shard: bool) -> Result<(), KvError>;
+    fn before_round(&self, _is_one_shard: bool) -> Result<(), KvError> {
+        Ok(())
+    }
 
     /// Reads from one shard that holds all of `ops`. `is_point` tells single keys from scans. The answer may lack the last
     /// results of many keys or spans.

@@ -2,7 +2,6 @@
 
 use std::sync::Arc;
 
-use meridian_kv_api::KvError;
 use meridian_shard::{ReadMode, ReadOp, ReadResult, Request, Response, TxnRef};
 use meridian_types::Timestamp;
 
@@ -22,10 +21,6 @@ pub(crate) struct OwnReader<'a> {
 impl Reader for OwnReader<'_> {
     fn core(&self) -> &Core {
         self.txn.core()
-    }
-
-    fn before_round(&self, _is_one_shard: bool) -> Result<(), KvError> {
-        Ok(())
     }
 
     async fn read_shard(

@@ -258,10 +258,6 @@ impl Reader for LockingReader<'_> {
         &self.txn.core
     }
 
-    fn before_round(&self, _is_one_shard: bool) -> Result<(), KvError> {
-        Ok(())
-    }
-
     async fn read_shard(
         &self,
         shard: &Arc<Shard>,
