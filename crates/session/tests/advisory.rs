@@ -1,11 +1,16 @@
 //! Advisory locks: between sessions and nodes, through transactions, and when their holder is gone.
 
+use std::sync::Arc;
 use std::time::Duration;
 
+use async_trait::async_trait;
 use meridian_catalog::advisory::{AdvisoryLock, Holder, LockOwner, LockRequest, encode_lease};
 use meridian_keys::{AdvisoryId, AdvisoryKey, DescriptorId, SystemKey};
-use meridian_kv_api::{Kv, KvError, KvWrite, Locking, ReadWriteOptions, RetryReason};
+use meridian_kv_api::{
+    Kv, KvError, KvWrite, Locking, MemoryPeers, ReadWriteOptions, RetryReason, SessionStatus,
+};
 use meridian_types::{Key, NodeId, Timestamp};
+use tokio::sync::Notify;
 
 use super::carry::open;
 use super::{TextSink, World, run_block};
@@ -393,4 +398,60 @@ async fn a_circle_through_partitioned_dml_is_broken() {
     run(&mut writer, "rollback").await;
     let answer = job.await.unwrap();
     assert!(!answer.contains("ERROR"), "{answer}");
+}
+
+/// Peers that never list their sessions, so that a search for deadlocks does not end.
+#[derive(Debug, Default)]
+struct HangingPeers {
+    asked: Notify,
+}
+
+#[async_trait]
+impl MemoryPeers for HangingPeers {
+    fn local_node(&self) -> NodeId {
+        NodeId::new(1)
+    }
+
+    fn others(&self) -> Vec<NodeId> {
+        Vec::new()
+    }
+
+    async fn call(&self, _node: NodeId, _message: bytes::Bytes) -> Option<bytes::Bytes> {
+        None
+    }
+
+    async fn sessions(&self) -> Vec<SessionStatus> {
+        self.asked.notify_one();
+        std::future::pending().await
+    }
+}
+
+/// The answer to a session that waits for a lock. With `releases`, the holder unlocks once the waiter's search hangs.
+/// The clock must be paused: it then advances only while all tasks wait, so the machine's speed decides nothing.
+async fn answer_beside_hanging_node(lock_timeout: &str, releases: bool) -> String {
+    let peers = Arc::new(HangingPeers::default());
+    let first = World::new().await;
+    let world = World::node(first.kv.among(peers.clone())).await;
+    let (mut holder, mut waiter) = (world.session().await, world.session().await);
+    run(&mut holder, "select pg_advisory_lock(1)").await;
+    run(&mut waiter, &format!("set lock_timeout = '{lock_timeout}'")).await;
+    let waiting = tokio::spawn(async move { run_block(&mut waiter, "select pg_advisory_lock(1)").await });
+    let patience = Duration::from_secs(60);
+    tokio::time::timeout(patience, peers.asked.notified()).await.expect("the waiter searches for a deadlock");
+    if releases {
+        assert!(does(&mut holder, "pg_advisory_unlock(1)").await);
+    }
+    tokio::time::timeout(patience, waiting).await.expect("the search holds the waiter up").unwrap()
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_hanging_node_delays_no_grant() {
+    let answer = answer_beside_hanging_node("0", true).await;
+    assert!(answer.contains("SELECT 1"), "{answer}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_hanging_node_delays_no_lock_timeout() {
+    let answer = answer_beside_hanging_node("3s", false).await;
+    assert!(answer.contains("55P03"), "{answer}");
 }

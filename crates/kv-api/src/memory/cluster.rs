@@ -18,6 +18,11 @@ pub trait MemoryPeers: std::fmt::Debug + Send + Sync {
 
     /// See [`Cluster::call_session`]. `None` if the node does not answer.
     async fn call(&self, node: NodeId, message: bytes::Bytes) -> Option<bytes::Bytes>;
+
+    /// See [`Cluster::other_sessions`].
+    async fn sessions(&self) -> Vec<SessionStatus> {
+        Vec::new()
+    }
 }
 
 impl MemoryKv {
@@ -124,7 +129,8 @@ impl Cluster for MemoryKv {
     }
 
     async fn other_sessions(&self) -> Result<Vec<SessionStatus>, KvError> {
-        Ok(Vec::new())
+        let Some(peers) = &self.peers else { return Ok(Vec::new()) };
+        Ok(peers.sessions().await)
     }
 
     async fn signal_session(&self, _node: NodeId, _session: u64, _signal: Signal) -> Result<bool, KvError> {
