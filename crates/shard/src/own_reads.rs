@@ -10,6 +10,7 @@ use meridian_mvcc::{Marks, ScanOptions, look, scan};
 use meridian_storage::{Reader, StorageError};
 use meridian_types::{Key, Span, Timestamp};
 
+use crate::planted::Planted;
 use crate::reads::rest_after;
 use crate::replica::{Replica, Step};
 use crate::{ReadOp, ReadResult, RequestId, Serve, TxnRef};
@@ -28,7 +29,8 @@ impl Replica {
         if txn.registration.is_some() && !leader.is_registered(&txn) {
             return cx.abort(id, leader.wounds.reason(txn.id));
         }
-        let own = Some(self.marks_for(&txn.id, Some(below_layer)));
+        let bound = (!self.config.has(Planted::ShowAllLayers)).then_some(below_layer);
+        let own = Some(self.marks_for(&txn.id, bound));
         cx.out.serve.push(Serve { own, ..Serve::at(id, ops, at, Some(self.state.marks.all())) });
     }
 }

@@ -72,6 +72,8 @@ pub enum Planted {
     OverwriteHidden,
     /// Chunks that are on their way into the data are no locks (breaks two-phase locking).
     PassOverChunks,
+    /// A plain read of a load shows all its layers, also those of the reading statement (breaks Q-6).
+    ShowAllLayers,
     /// A sorted file is taken where its keys have versions, which may be newer than its own (breaks two-phase locking).
     FileAmongRows,
     /// The right half of a split does not know what is hidden in it (breaks atomicity).

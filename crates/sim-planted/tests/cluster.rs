@@ -488,6 +488,13 @@ fn files_that_are_taken_among_rows_are_found_within_200_seeds() {
 }
 
 #[test]
+fn a_load_that_reads_above_its_sight_is_found_within_20_seeds() {
+    let faults = Faults::NONE.with(Fault::Load).with(Fault::OwnReads);
+    let found = hunt_under(faults, Planted::Shard(Shard::ShowAllLayers), None, 20);
+    assert!(matches!(found.broken, Broken::WrongRead { .. }), "{found}");
+}
+
+#[test]
 fn marks_that_are_lost_in_a_split_are_found_within_100_seeds() {
     let found = with_loads(Shard::LoseMarks, 100);
     assert!(is_anomaly(&found) || breaks_replicas(&found), "{found}");

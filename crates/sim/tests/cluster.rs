@@ -256,6 +256,16 @@ fn leaders_in_demand_break_no_promise() {
     }
 }
 
+#[test]
+fn loads_read_their_own_writes_over_their_snapshots() {
+    let kinds = [Fault::Load, Fault::OwnReads, Fault::Collect, Fault::Split, Fault::Crash, Fault::Vanish];
+    for faults in [kinds.into_iter().fold(Faults::NONE, Faults::with), Faults::all().with(Fault::OwnReads)] {
+        let stats = runs(0..20, &Options { faults, time: Duration::from_secs(10), ..Options::default() });
+        let sum = |f: fn(&Stats) -> u64| stats.iter().map(f).sum::<u64>();
+        assert!(sum(|s| s.own_reads) > 20 && sum(|s| s.own_writes_read) > 0, "{stats:?}");
+    }
+}
+
 /// Each kind alone, so that a replay with a list of faults means what it says.
 #[test]
 fn every_fault_alone() {

@@ -17,6 +17,7 @@ mod calls;
 mod ending;
 mod levels;
 mod load;
+mod own_reads;
 mod plain;
 mod reads;
 mod thrift;
@@ -84,6 +85,8 @@ pub(super) struct World<'a> {
     pub(super) vanishes: bool,
     /// Some writes go to the shards ahead of their commits.
     pub(super) loads: bool,
+    /// See [`Fault::OwnReads`](super::Fault::OwnReads).
+    pub(super) has_own_reads: bool,
     /// Some transactions ask for a weaker isolation level.
     pub(super) has_levels: bool,
     /// For bugs that must be found.
@@ -498,6 +501,7 @@ impl Client {
         let found = txn.weak.as_mut().map(levels::Weak::found).unwrap_or_default();
         w.history.push(Op::Write { txn: txn.id, begin, end, known, reads, found, writes, planned });
         if let Known::Committed(s) = known {
+            self.record_own_writes(s, w);
             self.note_entry(s);
         }
     }

@@ -126,6 +126,7 @@ impl Cluster {
             | Fault::Thrift
             | Fault::Misses
             | Fault::Load
+            | Fault::OwnReads
             | Fault::Schema => {
                 unreachable!("these happen all the time")
             }

@@ -76,6 +76,10 @@ pub struct Stats {
     pub overlay_reads: u64,
     /// Plain reads of transactions of weaker isolation levels.
     pub weak_reads: u64,
+    /// Plain reads by loads, of their hidden writes over a snapshot.
+    pub own_reads: u64,
+    /// Hidden writes that those reads had to show, in transactions that were acknowledged.
+    pub own_writes_read: u64,
     /// Statements of theirs that were run again, since a row was newer.
     pub statements_again: u64,
     /// Locking reads that a gateway gave up, and went on with its transaction.

@@ -69,11 +69,13 @@ pub enum Fault {
     /// Leaders come into demand and leave it, so that their leases are short without writes. A leader that loses its
     /// lease canvasses at once.
     Demand,
+    /// Loads read their own hidden writes without locks (docs/decisions/0199). It needs [`Fault::Load`].
+    OwnReads,
 }
 
 impl Fault {
     /// All of them, with the names that the command line knows.
-    pub const ALL: [(Fault, &'static str); 27] = [
+    pub const ALL: [(Fault, &'static str); 28] = [
         (Fault::Loss, "loss"),
         (Fault::Duplication, "duplication"),
         (Fault::Reordering, "reordering"),
@@ -101,6 +103,7 @@ impl Fault {
         (Fault::Misses, "misses"),
         (Fault::Disks, "disks"),
         (Fault::Demand, "demand"),
+        (Fault::OwnReads, "own-reads"),
     ];
 }
 
@@ -114,11 +117,12 @@ impl Faults {
 
     /// Every one but [`Fault::Machines`], which is asked for by name: together with others it still ends in clocks that
     /// are wrong, and whether the model or the judge of clocks is to blame is not settled. [`Fault::Misses`],
-    /// [`Fault::Disks`] and [`Fault::Demand`] are asked for by name, too, so that the recorded seeds take the same
-    /// steps.
+    /// [`Fault::Disks`], [`Fault::Demand`] and [`Fault::OwnReads`] are asked for by name, too, so that the recorded
+    /// seeds take the same steps.
     pub fn all() -> Self {
         let every = Fault::ALL.iter().fold(Faults::NONE, |set, (fault, _)| set.with(*fault));
-        every.without(Fault::Machines).without(Fault::Misses).without(Fault::Disks).without(Fault::Demand)
+        let by_name = [Fault::Machines, Fault::Misses, Fault::Disks, Fault::Demand, Fault::OwnReads];
+        by_name.into_iter().fold(every, Faults::without)
     }
 
     /// This one, too.
@@ -316,6 +320,7 @@ impl Weather {
                     | Fault::Merge
                     | Fault::Thrift
                     | Fault::Misses
+                    | Fault::OwnReads
             );
             if is_late && !options.faults.has(fault) {
                 continue;

@@ -626,6 +626,7 @@ impl Cluster {
             keeps_snapshots,
             overwrites,
             loads: self.setup.weather.faults.has(Fault::Load) && !self.healed,
+            has_own_reads: self.setup.weather.faults.has(Fault::OwnReads),
             vanishes: self.setup.weather.faults.has(Fault::Vanish) && !self.healed,
             is_over: self.is_over,
         };

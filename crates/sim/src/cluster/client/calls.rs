@@ -18,6 +18,7 @@ impl Call {
             | Request::Commit { txn, .. }
             | Request::Prepare { txn, .. }
             | Request::Decide { txn, .. } => txn.registration.is_some(),
+            Request::Read { mode: ReadMode::Own { .. }, .. } => true,
             Request::Resolve { key, .. } => key.is_none(),
             _ => false,
         }
@@ -158,6 +159,9 @@ impl Client {
                 }
                 Stage::Reading => self.on_locked(&call, answer, w),
                 Stage::Comparing => self.on_compared(&call, answer, w),
+                Stage::Hiding if matches!(call.request, Request::Read { .. }) => {
+                    self.on_own_read(&call, answer, w);
+                }
                 Stage::Hiding => self.on_hidden(&call, answer, w),
                 Stage::Committing | Stage::Deciding => self.on_decided(answer, w),
                 Stage::Preparing | Stage::Staging => self.on_vote(&call, answer, w),

@@ -10,6 +10,7 @@ use super::*;
 enum Part {
     Hide { key: Key, value: Bytes, layer: u32, way: Way },
     Withdraw { key: Key, from: u32 },
+    Read { key: Key, below_layer: u32 },
 }
 
 /// How a write is sent next.
@@ -40,11 +41,20 @@ pub(super) struct Load {
     chunk: u32,
     /// Where each key was hidden.
     keys: BTreeMap<Key, GroupId>,
+    /// The layer of each key's lasting write.
+    layers: BTreeMap<Key, u32>,
+    /// What plain reads have found where they had to show a hidden write.
+    pub(super) seen: Observed,
 }
 
 impl Load {
     pub(super) fn group_of(&self, key: &Key) -> Option<GroupId> {
         self.keys.get(key).copied()
+    }
+
+    /// `true` if a read below this layer must show the key's hidden write.
+    pub(super) fn shows(&self, key: &Key, below_layer: u32) -> bool {
+        self.layers.get(key).is_some_and(|layer| *layer < below_layer)
     }
 
     /// True for a shard that has something to show, or to drop, at the end.
@@ -71,8 +81,16 @@ impl Client {
             if w.rng.chance(1, 4) {
                 parts.push(Part::Hide { key: key.clone(), value: Bytes::from_static(b"undone"), layer, way });
                 parts.push(Part::Withdraw { key: key.clone(), from: layer });
+                if w.has_own_reads && w.rng.chance(1, 2) {
+                    parts.push(Part::Read { key: key.clone(), below_layer: layer + 1 });
+                }
             }
-            parts.push(Part::Hide { key, value, layer: layer + 1, way });
+            parts.push(Part::Hide { key: key.clone(), value, layer: layer + 1, way });
+            txn.load.layers.insert(key.clone(), layer + 1);
+            if w.has_own_reads && w.rng.chance(1, 2) {
+                // The lower bound is that of the writing statement itself, and the higher one that of the next.
+                parts.push(Part::Read { key, below_layer: layer + 1 + u32::from(w.rng.chance(1, 2)) });
+            }
         }
         parts.reverse();
         txn.load.parts = parts;
@@ -86,7 +104,7 @@ impl Client {
         }
         let txn = self.txn();
         let Some(part) = txn.load.parts.last().cloned() else { return false };
-        let (Part::Hide { key, .. } | Part::Withdraw { key, .. }) = &part;
+        let (Part::Hide { key, .. } | Part::Withdraw { key, .. } | Part::Read { key, .. }) = &part;
         let key = key.clone();
         let group = txn.load.group_of(&key).unwrap_or_else(|| w.group_of(&key));
         let reference = txn.reference(group);
@@ -106,6 +124,11 @@ impl Client {
                 }
             }
             Part::Withdraw { from, .. } => Request::Withdraw { txn: reference, layers: from..from + 1 },
+            Part::Read { key, below_layer } => {
+                // The transaction's start is the oldest snapshot that it can have, so most commits lie above it.
+                let mode = ReadMode::Own { txn: reference, at: txn.begin, below_layer };
+                Request::Read { mode, ops: vec![own_reads::op_around(key, w)] }
+            }
         };
         self.call_group(group, &key, request, Route::Leader, w);
         true
@@ -132,8 +155,17 @@ impl Client {
         match (next, txn.load.parts.last_mut()) {
             (Some(next), Some(Part::Hide { way, .. })) if *way != Way::Chunk => *way = next,
             (Some(_), _) => return self.abort(w),
-            (None, _) => drop(txn.load.parts.pop()),
+            (None, _) => return self.end_part(w),
         }
+        self.continue_load(w);
+    }
+
+    pub(super) fn end_part(&mut self, w: &mut World<'_>) {
+        self.txn().load.parts.pop();
+        self.continue_load(w);
+    }
+
+    fn continue_load(&mut self, w: &mut World<'_>) {
         if self.hide_next(w) {
             return;
         }
