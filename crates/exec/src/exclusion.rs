@@ -10,6 +10,10 @@
 //! Other transactions' new entries are still in their buffers. So two rivals both pass under shared locks, and one loses
 //! its locks to the other's commit. A search for equal values locks exclusively instead, because only a rival waits for
 //! that. Any other search also locks the places of rows that do not conflict, whose writes must not wait.
+//!
+//! So a writer of a range first *reserves* it: it locks a span without entries that only the spans of overlapping
+//! ranges meet. A rival then waits before it has shared locks, and finds the committed row afterwards. Reservations
+//! only spare a conflict at the commit. The shared locks uphold the constraint without them.
 
 use async_trait::boxed;
 use meridian_catalog::Timing;
@@ -19,8 +23,9 @@ use std::cmp::Ordering;
 
 use futures::future::BoxFuture;
 use meridian_catalog::{CatalogSnapshot, Excluded, IndexState, TableDesc};
-use meridian_datum::plain::ranges_overlap;
+use meridian_datum::plain::{range_ends, ranges_overlap};
 use meridian_datum::{Datum, ResolvedFunction, Result, SqlError, SqlState, lookup_operator, to_text};
+use meridian_keys::{Direction, KeyBuilder};
 use meridian_kv_api::{KvTxn, Locking};
 use meridian_stream::UniqueValues;
 use meridian_types::{Key, Span};
@@ -36,11 +41,22 @@ tunable! {
     const UNORDERED_AT_ONCE: usize = 64, small = 2;
 }
 
+/// The most ranges that one check reserves. A bulk write would fill the lock table with spans that never join.
+const RESERVED_MAX: usize = 64;
+
 /// The key of an index entry, and the values of the index's columns.
 type Entry = (Key, Vec<Datum>);
 
 /// Gets the position of a span, and a key and value in it. Returns `true` if it needs no more of that span.
 pub(crate) type Look<'a> = dyn FnMut(usize, &[u8], &[u8]) -> Result<bool> + Send + 'a;
+
+/// The key that stands for an end of a reserved range, among the keys that begin with `start`. A descending value sorts
+/// above all ascending ones, and so above all entries.
+fn reservation_key(start: &Key, end: &[u8]) -> Key {
+    let mut key = KeyBuilder::from_prefix(start.as_bytes());
+    key.push_bytes(end, Direction::Descending);
+    key.finish()
+}
 
 /// The exclusion constraint of an index.
 #[derive(Clone, Debug)]
@@ -150,6 +166,35 @@ impl Exclusion {
             && (!self.excluded.is_overlapping() || ranges_overlap(&one[equal], &other[equal]))
     }
 
+    /// `true` if writers reserve their ranges. Those of a key WITHOUT OVERLAPS do not, because the checks of its
+    /// foreign keys lock all keys of an entity, and would wait for them.
+    fn reserves(&self) -> bool {
+        matches!(self.excluded, Excluded::Overlapping(_))
+    }
+
+    /// The span of the entries that begin with `start`, without the reservations above them.
+    fn entries_at(&self, start: &Key) -> Span {
+        let all = self.writer.span_of(start);
+        if !self.reserves() {
+            return all;
+        }
+        // No end of a range begins with this byte, so the key is below all reservations.
+        all.intersect(&Span::new(start.clone(), Some(reservation_key(start, &[u8::MAX]))))
+    }
+
+    /// Reserves the ranges of the entries. Each place has an entry's position, its key in a region, and that key's start.
+    async fn reserve(&self, stmt: &Statement, entries: &[Entry], places: &[(usize, Key, Key)]) -> Result<()> {
+        let mut spans = Vec::with_capacity(entries.len());
+        // Only the entry's own region counts, because any other would cost a further distant round trip.
+        for (at, _, start) in places.iter().filter(|(at, key, _)| *key == entries[*at].0) {
+            let Some([lower, upper]) = entries[*at].1.last().and_then(range_ends) else { continue };
+            let reserved = Span::new(reservation_key(start, &upper), Some(reservation_key(start, &lower)));
+            spans.push(self.writer.span_of(start).intersect(&reserved));
+        }
+        let done = vec![false; spans.len()];
+        stmt.search_each(spans, done, (false, 1, Locking::EXCLUSIVE), &mut |_, _, _| Ok(false)).await
+    }
+
     /// For each entry, another one that may not be beside it. Several entries must all be written already.
     /// Unless they `are_written`, the key of an entry may hold that of a stored row with the same primary key.
     fn rivals<'a>(
@@ -174,10 +219,13 @@ impl Exclusion {
                     places.push((at, self.writer.beside(key, &start)?, start));
                 }
             }
+            if self.reserves() && entries.len() <= RESERVED_MAX {
+                self.reserve(stmt, entries, &places).await?;
+            }
             for &reverse in directions {
                 let mut spans = Vec::with_capacity(places.len());
                 for (_, key, start) in &places {
-                    let all = self.writer.span_of(start);
+                    let all = self.entries_at(start);
                     let before = keys[..keys.partition_point(|other| *other < key)].last();
                     let after = keys.get(keys.partition_point(|other| *other <= key));
                     let next = if are_written { key.next() } else { key.clone() };

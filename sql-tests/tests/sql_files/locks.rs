@@ -418,6 +418,41 @@ async fn the_second_of_two_equal_rows_waits_and_a_booking_beside_another_does_no
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_booking_waits_only_for_one_that_it_overlaps() {
+    let (cluster, admin) = cluster("booked").await;
+    let setup =
+        "CREATE TABLE stay (room int4range, days numrange, EXCLUDE USING gist (room WITH =, days WITH &&))";
+    admin.batch_execute(setup).await.unwrap();
+    // Both are at one node, so that their ages are of one clock.
+    let ((first, first_pid), (second, second_pid)) = (session(&cluster, 1).await, session(&cluster, 1).await);
+    second.batch_execute("SET lock_timeout = '60s'").await.unwrap();
+    let begin = "BEGIN ISOLATION LEVEL READ COMMITTED";
+    let held = format!("{begin}; INSERT INTO stay VALUES ('[1,1]', '[3,5)')");
+    first.batch_execute(&held).await.unwrap();
+    for free in ["'[1,1]', '[5,)'", "'[1,1]', '(,3)'", "'[1,1]', 'empty'", "'[2,2]', '[3,5)'"] {
+        second.batch_execute(&format!("{begin}; INSERT INTO stay VALUES ({free}); ROLLBACK")).await.unwrap();
+    }
+    first.batch_execute("ROLLBACK").await.unwrap();
+    for insert in [
+        "INSERT INTO stay VALUES ('[1,1]', '[4,9)')",
+        "INSERT INTO stay VALUES ('[1,1]', '[1,3]')",
+        "INSERT INTO stay VALUES ('[1,1]', '(,)')",
+    ] {
+        for (end, wanted) in [("COMMIT", Some("23P01")), ("ROLLBACK", None)] {
+            admin.batch_execute("DELETE FROM stay").await.unwrap();
+            first.batch_execute(&held).await.unwrap();
+            second.batch_execute(begin).await.unwrap();
+            let waiting = send(&second, insert);
+            waits_for(&admin, second_pid, first_pid).await;
+            first.batch_execute(end).await.unwrap();
+            let error = waiting.await.unwrap().err();
+            assert_eq!(error.as_ref().map(|error| error.code().unwrap().code()), wanted, "{insert}; {end}");
+            second.batch_execute("COMMIT").await.unwrap();
+        }
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn repeatable_read_writes_over_no_newer_version() {
     let (cluster, admin) = cluster("newer").await;
     let setup = "CREATE TABLE near (parent int REFERENCES t ON DELETE CASCADE, n int, PRIMARY KEY (parent, n));

@@ -42,8 +42,8 @@ pub(crate) use range::flagged_bounds;
 pub(crate) use range::signatures_with as range_signatures;
 pub(crate) use range::{FUNCTIONS as RANGE_FUNCTIONS, OPERATORS as RANGE_OPERATORS, common, united};
 pub use range::{
-    RANGE_CONSTRUCTOR, element_of, is_subtype, multirange_of, range_constructor, range_in, ranges_cover,
-    ranges_of, ranges_overlap, user_ranges,
+    RANGE_CONSTRUCTOR, element_of, is_subtype, multirange_of, range_constructor, range_ends, range_in,
+    ranges_cover, ranges_of, ranges_overlap, user_ranges,
 };
 pub use reordered::is_reordered;
 pub use search::defined as text_search;

@@ -37,6 +37,17 @@ pub fn ranges_overlap(a: &Datum, b: &Datum) -> bool {
     !intersection(&spans(a).1, &spans(b).1).is_empty()
 }
 
+/// The lower and the upper end of a range that is not empty, as bytes in their order. Two ranges overlap exactly if
+/// each begins below the other's end.
+pub fn range_ends(range: &Datum) -> Option<[Vec<u8>; 2]> {
+    let Span { lower, upper } = hull(&spans(range).1)?;
+    Some([lower, upper].map(|cut| {
+        let mut bytes = Vec::new();
+        cut.push(&mut bytes);
+        bytes
+    }))
+}
+
 /// `true` if a range or multirange is not empty, and lies within the union of `parts`.
 pub fn ranges_cover(parts: &[Datum], whole: &Datum) -> bool {
     let (whole, union) = (spans(whole).1, joined(parts.iter().flat_map(|part| spans(part).1).collect()));

@@ -24,7 +24,7 @@ use crate::types::{DataType, TypeCategory, TypeInfo};
 pub(crate) use family::{Family, signatures_with};
 pub use family::{RANGE_CONSTRUCTOR, is_subtype, range_constructor, user_ranges};
 pub(crate) use functions::{FUNCTIONS, OPERATORS};
-pub use functions::{ranges_cover, ranges_overlap};
+pub use functions::{range_ends, ranges_cover, ranges_overlap};
 pub(crate) use sets::{common, united};
 
 /// What a range is of.
