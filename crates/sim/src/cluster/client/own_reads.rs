@@ -51,7 +51,7 @@ impl Client {
         for (key, value) in observed(&ops[0], results.remove(0), w.keys) {
             if !txn.load.shows(&key, *below_layer) {
                 reads.push((key, value));
-            } else if txn.load.group_of(&key).is_none_or(|group| group == call.group) {
+            } else if txn.load.group_of(&key) == Some(call.group) {
                 // The registration that the read names vouches only for what was hidden at this shard.
                 txn.load.seen.push((key, value));
             }
