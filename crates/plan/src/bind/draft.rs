@@ -18,6 +18,7 @@ pub(crate) struct PlanDraft {
     pub(super) size: Size,
     /// The columns within inlined functions, which a locking clause does not reach.
     pub(super) never_locked: ColSet,
+    pub(super) renamable: super::join::Renamable,
     pub(super) postponed: super::pruning::Postponed,
     /// The fields of the columns that `ROW(...)` fills. Their type `record` does not tell them.
     records: std::collections::BTreeMap<ColId, Vec<Field>>,

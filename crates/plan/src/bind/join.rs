@@ -1,17 +1,40 @@
 //! Joins in FROM, with their USING columns.
 
-use meridian_catalog::Mark;
+use std::collections::BTreeSet;
+
+use meridian_catalog::{ColumnId, Mark, ObjectId};
 use meridian_datum::{Result, SqlError, SqlState};
-use sqlparser::ast::{JoinConstraint, JoinOperator, TableWithJoins};
+use sqlparser::ast::{JoinConstraint, JoinOperator, TableFactor, TableWithJoins};
 
 use super::expr::{Clause, Cx, position};
-use super::from::{FromItem, conjuncts, hide};
+use super::from::{FromItem, alias_of, conjuncts, hide};
 use super::scope::{FromScope, Scope, ScopeColumn, ScopeTable};
 use super::{At, Binder, names_of, position_of};
 use crate::expr::Expr;
-use crate::logical::Rel;
+use crate::logical::{ColId, Rel};
 use crate::parse::markers::join_alias;
 use crate::physical::JoinKind;
+
+/// The columns in stored SQL that go by their current names in a table or a view. The text gives the others their
+/// names, as it does to those of a subquery. USING has marks for the former and names for the latter.
+#[derive(Debug, Default)]
+pub(super) struct Renamable(BTreeSet<ColId>);
+
+impl Renamable {
+    fn has(&self, column: &ScopeColumn) -> bool {
+        !self.0.is_empty() && column.expr.cols().iter().any(|col| self.0.contains(&col))
+    }
+
+    fn set(&mut self, column: &ScopeColumn, is_renamable: bool) {
+        for col in column.expr.cols().iter() {
+            if is_renamable {
+                self.0.insert(col);
+            } else {
+                self.0.remove(&col);
+            }
+        }
+    }
+}
 
 impl Binder<'_> {
     pub(super) fn cross(&mut self, left: FromItem, right: FromItem) -> Result<FromItem> {
@@ -26,14 +49,43 @@ impl Binder<'_> {
         left: &FromScope,
         parent: &Scope<'_>,
     ) -> Result<FromItem> {
-        let mut acc = self.table_factor(&item.relation, left, parent)?;
+        let mut acc = self.joined_item(&item.relation, left, parent)?;
         for join in &item.joins {
             let visible = left.clone().beside(acc.scope.clone());
-            let right = self.table_factor(&join.relation, &visible, parent)?;
+            let right = self.joined_item(&join.relation, &visible, parent)?;
             acc = self.join(acc, right, &join.join_operator, left, parent)?;
             self.force_join(&join.relation, &acc.rel)?;
         }
         Ok(acc)
+    }
+
+    /// Binds an item of FROM, and notes which of its columns are [`Renamable`].
+    fn joined_item(
+        &mut self,
+        factor: &TableFactor,
+        left: &FromScope,
+        parent: &Scope<'_>,
+    ) -> Result<FromItem> {
+        let item = self.table_factor(factor, left, parent)?;
+        if !self.resolver.reads_stored_text() {
+            return Ok(item);
+        }
+        let has_list = alias_of(factor).is_some_and(|alias| !alias.columns.is_empty());
+        let is_relation = match factor {
+            TableFactor::NestedJoin { .. } if !has_list => return Ok(item),
+            TableFactor::Table { name, args: None, .. } if !has_list => {
+                names_of(name)?.first().is_some_and(|part| Mark::of(part).is_some())
+            }
+            _ => false,
+        };
+        for (column, _) in item.scope.columns.iter().filter(|(column, _)| !column.hidden) {
+            // A sequence's columns are fixed, and have no numbers in the catalog.
+            let (relation, number) =
+                (ObjectId(column.origin.0), ColumnId(column.origin.1.unsigned_abs().into()));
+            let is_renamable = is_relation && self.ctx.snapshot.column_name(relation, number).is_some();
+            self.draft.renamable.set(column, is_renamable);
+        }
+        Ok(item)
     }
 
     fn join(
@@ -149,8 +201,13 @@ impl Binder<'_> {
                 Some(Mark::Merged(l, r)) => [l, r].map(|side| self.resolver.side_origin(side)),
                 _ => [None, None],
             };
-            let l = using_column(left, &on_left, origins[0], "left").at(*at)?;
-            let r = using_column(right, &on_right, origins[1], "right").at(*at)?;
+            let renamable = self.resolver.reads_stored_text().then_some(&self.draft.renamable);
+            let l = using_column(left, &on_left, origins[0], renamable, "left").at(*at)?;
+            let r = using_column(right, &on_right, origins[1], renamable, "right").at(*at)?;
+            // The merged column goes by its name on the left, even where it has the value of the right.
+            if let Some(is_renamable) = renamable.map(|renamable| renamable.has(&l.0)) {
+                self.draft.renamable.set(&r.0, is_renamable);
+            }
             joined.extend([l, r]);
             l.0.expr.collect_cols(&mut self.effects.accesses.read);
             r.0.expr.collect_cols(&mut self.effects.accesses.read);
@@ -206,18 +263,21 @@ fn is_lateral(left: &Rel, right: &Rel) -> bool {
     !free.is_empty() && free.intersects(&left.all_cols())
 }
 
-/// The column of one side that USING names. `origin` is the column that stored SQL means.
+/// The column of one side that USING names. In stored SQL, which has `renamable`, other columns may have got the name
+/// since. There `origin` is the column of a mark, and a plain name means a column that cannot be renamed.
 fn using_column<'s>(
     scope: &'s FromScope,
     name: &str,
     origin: Option<(u32, i16)>,
+    renamable: Option<&Renamable>,
     side: &str,
 ) -> Result<&'s (ScopeColumn, usize)> {
     let named = scope.columns.iter().filter(|(c, _)| *c.name == *name && !c.hidden);
     // A column that an inner USING has merged may have another origin, but is still listed under its left table.
     let rank = |(c, table): &(ScopeColumn, usize)| {
         let is_meant = |c: &ScopeColumn| Some(c.origin) == origin;
-        (is_meant(c), scope.tables[*table].columns.iter().any(is_meant))
+        let is_of_its_kind = renamable.is_some_and(|renamable| renamable.has(c) == origin.is_some());
+        (is_meant(c), scope.tables[*table].columns.iter().any(is_meant), is_of_its_kind)
     };
     let best = named.clone().map(rank).max();
     let mut found = None;
