@@ -57,6 +57,13 @@ pub fn data_rows(
                     let value = column.get(row);
                     check_binary_tids(&value).inspect_err(|_| out.truncate(start - 1))?;
                     write_binary(&value, &field.data_type, out);
+                    // A value knows only the base type of its elements. Drivers compare the third word of an array
+                    // with the element type that was described.
+                    if let DataType::Array(element) = &field.data_type
+                        && element.is_domain()
+                    {
+                        out[length_at + 12..length_at + 16].copy_from_slice(&element.oid().to_be_bytes());
+                    }
                 }
             }
             if let Some(page) = context.formats.page {

@@ -3,7 +3,8 @@
 use meridian_catalog::{CatalogSnapshot, ColumnId, TableId};
 use meridian_datum::DataType;
 
-use crate::bind::{BoundQuery, OutCol};
+use crate::PlanContext;
+use crate::bind::{Binder, BoundQuery, OutCol};
 use crate::expr::Expr;
 use crate::logical::{ColId, Rel};
 
@@ -14,12 +15,15 @@ pub struct WireTypes {
     pub(crate) params: Vec<(usize, DataType)>,
     /// See [`WireTypes::modified_param`].
     pub(crate) modified: Vec<(usize, DataType)>,
-    /// Columns of times, with their precision.
+    /// Columns of times, with their precision, and arrays of domains.
     columns: Vec<(usize, DataType)>,
 }
 
 impl WireTypes {
-    pub(crate) fn of_result(query: &BoundQuery, catalog: &CatalogSnapshot) -> Self {
+    pub(crate) fn of_result(query: &BoundQuery, binder: &Binder<'_>, ctx: &PlanContext<'_>) -> Self {
+        let catalog = ctx.snapshot;
+        let of_domain =
+            |c: &OutCol| domain_array(&binder.declared_result(c)?, ctx.postgres_version().is_18());
         let detailed = |c: &OutCol| match c.ty.element().as_ref().unwrap_or(&c.ty) {
             DataType::Time | DataType::Timestamp | DataType::TimestampTz | DataType::Interval => {
                 let declared = stored_type(catalog, c.origin).or_else(|| cast_type(&query.rel, c.col))?;
@@ -27,8 +31,12 @@ impl WireTypes {
             }
             _ => None,
         };
-        let columns =
-            query.columns.iter().enumerate().filter_map(|(at, c)| Some((at, detailed(c)?))).collect();
+        let columns = query
+            .columns
+            .iter()
+            .enumerate()
+            .filter_map(|(at, c)| Some((at, of_domain(c).or_else(|| detailed(c))?)))
+            .collect();
         WireTypes { columns, ..WireTypes::default() }
     }
 
@@ -55,6 +63,20 @@ impl WireTypes {
 
 fn listed(types: &[(usize, DataType)], at: usize) -> Option<&DataType> {
     types.iter().find(|(position, _)| *position == at).map(|(_, ty)| ty)
+}
+
+/// The array of a domain that describes a column of the type `declared`, if any.
+///
+/// Many drivers leave an array of a type unknown to them as text, so programs under version 15 rely on the base type.
+/// No array of a built-in type describes elements that are arrays.
+fn domain_array(declared: &DataType, is_18: bool) -> Option<DataType> {
+    match declared {
+        DataType::User(domain) => domain_array(domain.base()?, is_18),
+        DataType::Array(element) if element.is_domain() && (is_18 || element.base().is_array()) => {
+            Some(declared.clone())
+        }
+        _ => None,
+    }
 }
 
 /// The type of a table's column, with its modifier.

@@ -106,7 +106,7 @@ fn to_json(context: &EvalContext, value: &Datum, field: &crate::Field) -> Result
     if value.is_null() {
         return Ok("null".to_owned());
     }
-    let function = lookup_function("to_json", std::slice::from_ref(&field.data_type))?;
+    let function = lookup_function("to_json", &[field.data_type.base()])?;
     let json = function.call(context, std::slice::from_ref(value))?;
     Ok(json.expect_str().unwrap_or("null").to_owned())
 }
