@@ -35,6 +35,27 @@ struct Matches {
     width: usize,
 }
 
+/// Where a word, a phrase or one of several alternatives occurs.
+#[derive(Debug)]
+pub(crate) struct Occurrences {
+    /// The places where they end, ascending.
+    pub(crate) ends: Vec<usize>,
+    /// The greatest distance between the first and the last word of one.
+    pub(crate) width: usize,
+}
+
+impl Occurrences {
+    fn or(&self, other: &Occurrences) -> Occurrences {
+        meridian_budget::reserve(
+            size_of::<Self>() + size_of::<usize>() * (self.ends.len() + other.ends.len()),
+        );
+        let mut ends = [self.ends.as_slice(), other.ends.as_slice()].concat();
+        ends.sort_unstable();
+        ends.dedup();
+        Occurrences { ends, width: self.width.max(other.width) }
+    }
+}
+
 /// The value of an operand.
 enum Value {
     /// Outside of phrases.
@@ -163,9 +184,80 @@ impl Matches {
         let places = merged(&left, &right, shifts, wanted);
         Matches::at(places, left.is_negated || right.is_negated, widest)
     }
+
+    fn of_word(Found { is_there, places }: Found) -> Matches {
+        Matches {
+            is_there,
+            places: places.into_iter().map(usize::from).collect(),
+            is_negated: false,
+            width: 0,
+        }
+    }
+
+    /// The value of a phrase, or of an operator with two operands within one.
+    fn joined(operator: &Item, left: Matches, right: Matches) -> Matches {
+        match operator {
+            Item::Or => Matches::or(left, right),
+            Item::Phrase(distance) => Matches::and(left, right, Some(usize::from(*distance))),
+            _ => Matches::and(left, right, None),
+        }
+    }
+
+    /// What a part of the text needs to have this word or phrase. `None` if the text lacks it.
+    fn required(self) -> Option<Vec<Occurrences>> {
+        let Matches { is_there, places: ends, is_negated, width } = self;
+        (is_there == Ternary::Yes)
+            .then(|| if is_negated { Vec::new() } else { vec![Occurrences { ends, width }] })
+    }
 }
 
 impl Query {
+    /// Lists of occurrences, such that a part of the text which satisfies the query has one of each list. Negations
+    /// add none. The result is empty if the whole text does not satisfy the query.
+    pub(crate) fn occurrences(&self, look: impl Fn(usize) -> Found) -> Vec<Occurrences> {
+        const OPERAND: &str = "an operator has its operands";
+        let within = self.within_phrases();
+        let mut placed: Vec<Matches> = Vec::new();
+        let mut plain: Vec<Option<Vec<Occurrences>>> = Vec::new();
+        for (at, item) in self.items.iter().enumerate() {
+            if within[at] || matches!(item, Item::Word(_) | Item::Phrase(_)) {
+                let matches = match item {
+                    Item::Word(_) => Matches::of_word(look(at)),
+                    Item::Not => placed.pop().expect(OPERAND).negated(),
+                    _ => {
+                        let right = placed.pop().expect(OPERAND);
+                        Matches::joined(item, placed.pop().expect(OPERAND), right)
+                    }
+                };
+                if within[at] {
+                    placed.push(matches);
+                } else {
+                    plain.push(matches.required());
+                }
+                continue;
+            }
+            let right = plain.pop().expect(OPERAND);
+            if matches!(item, Item::Not) {
+                plain.push(right.is_none().then(Vec::new));
+                continue;
+            }
+            let value = match (item, plain.pop().expect(OPERAND), right) {
+                // `(a & b) | c` requires `a | c` and `b | c`.
+                (Item::Or, Some(left), Some(right)) if !left.is_empty() && !right.is_empty() => {
+                    Some(left.iter().flat_map(|l| right.iter().map(move |r| l.or(r))).collect())
+                }
+                (_, Some(mut left), Some(right)) => {
+                    left.extend(right);
+                    Some(left)
+                }
+                (Item::Or, left, right) => left.or(right),
+                _ => None,
+            };
+            plain.push(value);
+        }
+        plain.pop().flatten().unwrap_or_default()
+    }
+
     /// Which parts are operands of a phrase, directly or not.
     fn within_phrases(&self) -> Vec<bool> {
         meridian_budget::tick(16 * self.items.len());
@@ -191,12 +283,11 @@ impl Query {
         for (at, item) in self.items.iter().enumerate() {
             let value = match item {
                 Item::Word(word) => {
-                    let Found { is_there, places } = look(at, word, within[at]);
+                    let found = look(at, word, within[at]);
                     if within[at] {
-                        let places = places.into_iter().map(usize::from).collect();
-                        Value::Placed(Matches { is_there, places, is_negated: false, width: 0 })
+                        Value::Placed(Matches::of_word(found))
                     } else {
-                        Value::Plain(is_there)
+                        Value::Plain(found.is_there)
                     }
                 }
                 Item::Not => match values.pop().expect("an operator has its operands") {
@@ -212,13 +303,7 @@ impl Query {
                             _ => and(left, right),
                         }),
                         (Value::Placed(left), Value::Placed(right)) => {
-                            let matches = match item {
-                                Item::Or => Matches::or(left, right),
-                                Item::Phrase(distance) => {
-                                    Matches::and(left, right, Some(usize::from(*distance)))
-                                }
-                                _ => Matches::and(left, right, None),
-                            };
+                            let matches = Matches::joined(item, left, right);
                             match matches.is_there {
                                 _ if within[at] => Value::Placed(matches),
                                 Ternary::Maybe if !keeps_doubt => Value::Plain(Ternary::No),

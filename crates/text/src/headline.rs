@@ -5,9 +5,18 @@ use crate::config::{Lexized, Lexizer};
 use crate::document::{Position, WORD_BYTES_MAX, Weight};
 use crate::edition::Edition;
 use crate::error::{Error, ErrorKind, Result, parameter, syntax};
-use crate::evaluate::{Found, Ternary};
+use crate::evaluate::{Found, Occurrences, Ternary};
 use crate::parser::{Kind, tokens};
 use crate::query::{Item, Query};
+
+/// The version of PostgreSQL whose headlines are made.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum HeadlineRules {
+    /// Each word of the query may begin a cover. A cover has a greatest length.
+    Of15,
+    /// A cover is the shortest part around one occurrence of each required word or phrase, however long that is.
+    Of18,
+}
 
 /// How a headline is made.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -23,11 +32,13 @@ pub struct HeadlineOptions {
     start: String,
     stop: String,
     delimiter: String,
+    rules: HeadlineRules,
 }
 
-impl Default for HeadlineOptions {
-    fn default() -> Self {
+impl HeadlineOptions {
+    fn usual(rules: HeadlineRules) -> Self {
         HeadlineOptions {
+            rules,
             max_words: 35,
             min_words: 15,
             short_word: 3,
@@ -97,16 +108,21 @@ fn pairs(text: &str, edition: Edition) -> Result<Vec<(String, String)>> {
 }
 
 impl HeadlineOptions {
-    /// Reads options: `MaxFragments=2, StartSel=*`.
+    /// Reads options: `MaxFragments=2, StartSel=*`. `integer` reads their numbers.
     ///
     /// # Errors
     /// The text may be malformed, a name unknown, and a number out of range.
-    pub fn read(text: &str, edition: Edition) -> Result<HeadlineOptions> {
-        let mut options = HeadlineOptions::default();
+    pub fn read(
+        text: &str,
+        edition: Edition,
+        rules: HeadlineRules,
+        integer: &dyn Fn(&str) -> Option<i32>,
+    ) -> Result<HeadlineOptions> {
+        let mut options = HeadlineOptions::usual(rules);
         let (mut max, mut min, mut short, mut fragments) = (35, 15, 3, 0);
         for (name, value) in pairs(text, edition)? {
             let number = || {
-                value.trim().parse::<i32>().map_err(|_| Error {
+                integer(value.trim()).ok_or_else(|| Error {
                     kind: ErrorKind::Number,
                     message: format!("invalid input syntax for type integer: \"{value}\""),
                 })
@@ -128,13 +144,14 @@ impl HeadlineOptions {
         }
         if !options.takes_all {
             let wrong = [
-                (min >= max, "MinWords should be less than MaxWords"),
-                (min <= 0, "MinWords should be positive"),
-                (short < 0, "ShortWord should be >= 0"),
-                (fragments < 0, "MaxFragments should be >= 0"),
+                (min >= max, "MinWords", "less than MaxWords"),
+                (min <= 0, "MinWords", "positive"),
+                (short < 0, "ShortWord", ">= 0"),
+                (fragments < 0, "MaxFragments", ">= 0"),
             ];
-            if let Some((_, message)) = wrong.into_iter().find(|(is_wrong, _)| *is_wrong) {
-                return Err(parameter(message));
+            if let Some((_, name, limit)) = wrong.into_iter().find(|(is_wrong, ..)| *is_wrong) {
+                let verb = if rules == HeadlineRules::Of18 { "must" } else { "should" };
+                return Err(parameter(format!("{name} {verb} be {limit}")));
             }
         }
         let marks = [
@@ -181,7 +198,7 @@ impl Entry<'_> {
 struct Text<'t, 'o> {
     entries: Vec<Entry<'t>>,
     options: &'o HeadlineOptions,
-    /// Longer parts of the text are not looked at.
+    /// Under [`HeadlineRules::Of15`], longer parts of the text are not looked at.
     cover_max: usize,
 }
 
@@ -233,6 +250,29 @@ fn entries<'t>(config: &dyn Lexizer, text: &'t str, query: &Query) -> Vec<Entry<
     entries
 }
 
+/// Where the entries have a word of the query, which is given by its place among the parts.
+fn found(entries: &[Entry<'_>], word: usize) -> Found {
+    meridian_budget::tick(entries.len());
+    let mut places: Vec<u16> = entries.iter().filter(|e| e.word == Some(word)).map(|e| e.place).collect();
+    places.dedup();
+    Found { is_there: if places.is_empty() { Ternary::No } else { Ternary::Yes }, places }
+}
+
+/// The first and the last place of the stretch that ends soonest, begins latest, and has one of each list of
+/// occurrences. It begins at `from` or later.
+fn shortest_stretch(required: &[Occurrences], from: usize) -> Option<(usize, usize)> {
+    meridian_budget::tick(16 * required.len());
+    let mut end = from;
+    for own in required {
+        end = end.max(*own.ends.get(own.ends.partition_point(|place| *place < from))?);
+    }
+    let latest_start = |own: &Occurrences| {
+        let begun = own.ends.partition_point(|place| *place <= end + own.width);
+        own.ends[begun - 1].saturating_sub(own.width)
+    };
+    Some((required.iter().map(latest_start).min()?.max(from), end))
+}
+
 impl Text<'_, '_> {
     /// Whether a headline should not end here.
     fn is_bad_end(&self, at: usize) -> bool {
@@ -255,20 +295,49 @@ impl Text<'_, '_> {
         (from..self.entries.len()).find(|at| self.entries[*at].word.is_some())
     }
 
-    /// The next part of the text that satisfies the query.
+    /// The parts of the text that satisfy the query, each by its first and last entry.
+    fn covers(&self, query: &Query) -> Vec<(usize, usize)> {
+        match self.options.rules {
+            HeadlineRules::Of15 => {
+                std::iter::successors(self.cover(query, 0), |(first, _)| self.cover(query, first + 1))
+                    .collect()
+            }
+            HeadlineRules::Of18 => self.shortest_covers(query),
+        }
+    }
+
+    /// The covers under [`HeadlineRules::Of18`].
+    fn shortest_covers(&self, query: &Query) -> Vec<(usize, usize)> {
+        let required = query.occurrences(|word| found(&self.entries, word));
+        let words: Vec<usize> =
+            (0..self.entries.len()).filter(|at| self.entries[*at].word.is_some()).collect();
+        let words_before =
+            |place: usize| words.partition_point(|at| usize::from(self.entries[*at].place) < place);
+        let (mut covers, mut from) = (Vec::new(), 0);
+        while let Some((start, end)) = shortest_stretch(&required, from) {
+            let within = &words[words_before(start)..words_before(end + 1)];
+            // The stretch may have a word that the query forbids, or only a part of a phrase.
+            if let (Some(&first), Some(&last)) = (within.first(), within.last())
+                && self.satisfies(query, first, last)
+            {
+                covers.push((first, last));
+            }
+            from = start + 1;
+        }
+        covers
+    }
+
+    fn satisfies(&self, query: &Query, first: usize, last: usize) -> bool {
+        query.evaluate(false, |word, _, _| found(&self.entries[first..=last], word)) != Ternary::No
+    }
+
+    /// The next cover under [`HeadlineRules::Of15`].
     fn cover(&self, query: &Query, from: usize) -> Option<(usize, usize)> {
         let mut first = self.next_word(from);
         while let Some(start) = first {
             let mut last = start;
             loop {
-                let part = &self.entries[start..=last];
-                let look = |at: usize, _: &_, _: bool| {
-                    let mut places: Vec<u16> =
-                        part.iter().filter(|e| e.word == Some(at)).map(|e| e.place).collect();
-                    places.dedup();
-                    Found { is_there: if places.is_empty() { Ternary::No } else { Ternary::Yes }, places }
-                };
-                if query.evaluate(false, look) != Ternary::No {
+                if self.satisfies(query, start, last) {
                     return Some((start, last));
                 }
                 match self.next_word(last + 1) {
@@ -362,15 +431,13 @@ impl Text<'_, '_> {
     /// Shows the pieces with most words of the query, shorter ones first.
     fn show_fragments(&mut self, query: &Query) {
         let mut pieces = Vec::new();
-        let mut from = 0;
-        while let Some((start, end)) = self.cover(query, from) {
+        for (start, end) in self.covers(query) {
             let mut first = start;
             while first <= end {
                 let piece = self.fragment(first, end);
                 first = piece.last + 1;
                 pieces.push(piece);
             }
-            from = start + 1;
         }
         let mut is_any_shown = false;
         for _ in 0..self.options.max_fragments {
@@ -442,8 +509,7 @@ impl Text<'_, '_> {
     /// Shows the part with most words of the query.
     fn show_best(&mut self, query: &Query) {
         let mut best: Option<((bool, usize), usize, usize)> = None;
-        let mut from = 0;
-        while let Some((first, last)) = self.cover(query, from) {
+        for (first, last) in self.covers(query) {
             let (start, end, wanted) = self.around(first, last);
             let worth = (start <= first && end >= last, wanted);
             let is_better = best.is_none_or(|(known, _, known_end)| {
@@ -452,7 +518,6 @@ impl Text<'_, '_> {
             if is_better {
                 best = Some((worth, start, end));
             }
-            from = first + 1;
         }
         match best {
             Some((_, start, end)) => self.show(start, end),

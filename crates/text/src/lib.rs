@@ -35,7 +35,7 @@ pub use document::{Document, Entry, POSITION_MAX, Position, Positions, Weight};
 pub use edition::Edition;
 pub use error::{Error, ErrorKind, Result};
 pub use evaluate::{Found, Ternary};
-pub use headline::{HeadlineOptions, headline};
+pub use headline::{HeadlineOptions, HeadlineRules, headline};
 pub use make::{Collector, Joined, plain_query, query, web_query};
 pub use parser::{Kind, Token, tokens};
 pub use query::{Item, Query, Word};

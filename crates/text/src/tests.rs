@@ -228,14 +228,19 @@ fn ranks_are_those_of_postgresql() {
 
 #[test]
 fn headlines_mark_words() {
+    let read = |options: &str| {
+        HeadlineOptions::read(options, crate::Edition::Current, crate::HeadlineRules::Of15, &|n| {
+            n.parse().ok()
+        })
+    };
     let shown = |options: &str, text: &str, wanted: &str| {
         let query = query(english(), wanted).unwrap();
-        headline(english(), text, &query, &HeadlineOptions::read(options, crate::Edition::Current).unwrap())
+        headline(english(), text, &query, &read(options).unwrap())
     };
     assert_eq!(shown("", "A cat sat on the mat", "cats & mat"), "A <b>cat</b> sat on the <b>mat</b>");
     assert_eq!(shown("StartSel=[, StopSel=]", "cats!", "cat"), "[cats]!");
-    assert!(HeadlineOptions::read("MaxWords=3", crate::Edition::Current).is_err());
-    assert!(HeadlineOptions::read("Colour=red", crate::Edition::Current).is_err());
+    assert!(read("MaxWords=3").is_err());
+    assert!(read("Colour=red").is_err());
 }
 
 #[test]

@@ -1,6 +1,6 @@
 //! Functions that make queries, and what documents and queries give together.
 
-use meridian_text::{HeadlineOptions, Lexizer, Weights};
+use meridian_text::{HeadlineOptions, HeadlineRules, Lexizer, Weights};
 
 use super::*;
 use crate::func::changed_strings;
@@ -55,21 +55,35 @@ fn ranked(rank: Rank, weights: &Weights, a: &[Datum]) -> Result<Datum> {
     Ok(Datum::Float4(rank(&document(&a[0]), &query(&a[1]), weights, method)))
 }
 
+fn headline_options(
+    ctx: &EvalContext,
+    config: &Configuration,
+    given: Option<&Datum>,
+) -> Result<HeadlineOptions> {
+    let rules = if ctx.postgres_version().is_18() { HeadlineRules::Of18 } else { HeadlineRules::Of15 };
+    let integer = |number: &str| -> Option<i32> {
+        match rules {
+            HeadlineRules::Of15 => number.parse().ok(),
+            HeadlineRules::Of18 => {
+                let value = crate::parse_text(ctx, number, &crate::DataType::Int4).ok()?;
+                i32::try_from(value.expect_int()?).ok()
+            }
+        }
+    };
+    HeadlineOptions::read(given.map_or("", text), config.edition(), rules, &integer).map_err(sql_error)
+}
+
 /// The text, the query, and options.
-pub(super) fn headline(config: &Configuration, a: &[Datum]) -> Result<Datum> {
+pub(super) fn headline(ctx: &EvalContext, config: &Configuration, a: &[Datum]) -> Result<Datum> {
     let query = query(&a[1]);
-    let options =
-        a.get(2).map_or(Ok(HeadlineOptions::default()), |o| HeadlineOptions::read(text(o), config.edition()));
-    let options = options.map_err(sql_error)?;
+    let options = headline_options(ctx, config, a.get(2))?;
     Ok(Datum::from(meridian_text::headline(config, text(&a[0]), &query, &options)))
 }
 
 /// The same for each string of a document.
-pub(super) fn json_headline(config: &Configuration, a: &[Datum]) -> Result<Datum> {
+pub(super) fn json_headline(ctx: &EvalContext, config: &Configuration, a: &[Datum]) -> Result<Datum> {
     let query = query(&a[1]);
-    let options =
-        a.get(2).map_or(Ok(HeadlineOptions::default()), |o| HeadlineOptions::read(text(o), config.edition()));
-    let options = options.map_err(sql_error)?;
+    let options = headline_options(ctx, config, a.get(2))?;
     changed_strings(&a[0], &|text| meridian_text::headline(config, text, &query, &options))
 }
 

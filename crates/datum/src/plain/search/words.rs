@@ -81,35 +81,42 @@ macro_rules! tables {
             def("meridian_search_query", &[CONFIG, Text], Q, |_, a| {
                 Ok(query_value(&raw_query::read(&config(&a[0], EDITION)?, text(&a[1]))?))
             }),
-            def("ts_headline", &[CONFIG, Text, Q], Text, |_, a| headline(&config(&a[0], EDITION)?, &a[1..])),
-            def("ts_headline", &[CONFIG, Text, Q, Text], Text, |_, a| {
-                headline(&config(&a[0], EDITION)?, &a[1..])
+            def("ts_headline", &[CONFIG, Text, Q], Text, |ctx, a| {
+                headline(ctx, &config(&a[0], EDITION)?, &a[1..])
             }),
-            def("ts_headline", &[Text, Q], Text, |ctx, a| headline(&own_config(ctx, EDITION)?, a)).stable(),
-            def("ts_headline", &[Text, Q, Text], Text, |ctx, a| headline(&own_config(ctx, EDITION)?, a))
+            def("ts_headline", &[CONFIG, Text, Q, Text], Text, |ctx, a| {
+                headline(ctx, &config(&a[0], EDITION)?, &a[1..])
+            }),
+            def("ts_headline", &[Text, Q], Text, |ctx, a| headline(ctx, &own_config(ctx, EDITION)?, a))
                 .stable(),
-            def("ts_headline", &[CONFIG, Jsonb, Q], Jsonb, |_, a| {
-                json_headline(&config(&a[0], EDITION)?, &a[1..])
-            }),
-            def("ts_headline", &[CONFIG, Jsonb, Q, Text], Jsonb, |_, a| {
-                json_headline(&config(&a[0], EDITION)?, &a[1..])
-            }),
-            def("ts_headline", &[Jsonb, Q], Jsonb, |ctx, a| json_headline(&own_config(ctx, EDITION)?, a))
+            def("ts_headline", &[Text, Q, Text], Text, |ctx, a| headline(ctx, &own_config(ctx, EDITION)?, a))
                 .stable(),
-            def("ts_headline", &[Jsonb, Q, Text], Jsonb, |ctx, a| {
-                json_headline(&own_config(ctx, EDITION)?, a)
+            def("ts_headline", &[CONFIG, Jsonb, Q], Jsonb, |ctx, a| {
+                json_headline(ctx, &config(&a[0], EDITION)?, &a[1..])
+            }),
+            def("ts_headline", &[CONFIG, Jsonb, Q, Text], Jsonb, |ctx, a| {
+                json_headline(ctx, &config(&a[0], EDITION)?, &a[1..])
+            }),
+            def("ts_headline", &[Jsonb, Q], Jsonb, |ctx, a| {
+                json_headline(ctx, &own_config(ctx, EDITION)?, a)
             })
             .stable(),
-            def("ts_headline", &[CONFIG, Json, Q], Json, |_, a| {
-                json_headline(&config(&a[0], EDITION)?, &a[1..])
+            def("ts_headline", &[Jsonb, Q, Text], Jsonb, |ctx, a| {
+                json_headline(ctx, &own_config(ctx, EDITION)?, a)
+            })
+            .stable(),
+            def("ts_headline", &[CONFIG, Json, Q], Json, |ctx, a| {
+                json_headline(ctx, &config(&a[0], EDITION)?, &a[1..])
             }),
-            def("ts_headline", &[CONFIG, Json, Q, Text], Json, |_, a| {
-                json_headline(&config(&a[0], EDITION)?, &a[1..])
+            def("ts_headline", &[CONFIG, Json, Q, Text], Json, |ctx, a| {
+                json_headline(ctx, &config(&a[0], EDITION)?, &a[1..])
             }),
-            def("ts_headline", &[Json, Q], Json, |ctx, a| json_headline(&own_config(ctx, EDITION)?, a))
+            def("ts_headline", &[Json, Q], Json, |ctx, a| json_headline(ctx, &own_config(ctx, EDITION)?, a))
                 .stable(),
-            def("ts_headline", &[Json, Q, Text], Json, |ctx, a| json_headline(&own_config(ctx, EDITION)?, a))
-                .stable(),
+            def("ts_headline", &[Json, Q, Text], Json, |ctx, a| {
+                json_headline(ctx, &own_config(ctx, EDITION)?, a)
+            })
+            .stable(),
         ];
         const OPERATORS: &[FunctionDef] = &[
             def("@@", &[Text, Q], Bool, |ctx, a| {
