@@ -233,7 +233,7 @@ impl Session {
 
     async fn run_simple(&mut self, text: Arc<str>, sink: &mut dyn ResultSink) -> Result<Flow, SqlError> {
         // A query string destroys the unnamed statement and portal.
-        self.portals.remove("");
+        self.close_portal("");
         self.statements.by_name.remove("");
         self.fresh_catalog().await?;
         if self.client.is_replication

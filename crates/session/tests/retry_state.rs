@@ -1,7 +1,7 @@
 //! The session's state is the same with and without a hidden retry.
 
 use meridian_kv_api::{KvError, RetryReason};
-use meridian_session::BindParams;
+use meridian_session::{BindParams, Session};
 
 use super::walks::run;
 use super::{TextSink, World, run_block};
@@ -244,4 +244,78 @@ async fn a_savepoint_closes_its_portals_after_a_replay() {
     run(&mut session, "update t set n = 2").await;
     run(&mut session, "rollback to a").await;
     assert!(session.describe_portal("p").is_err());
+}
+
+/// A block whose portals can log the rows that they compute. `note` fails for the row 3 if `app.fails` is set.
+async fn logging_block(world: &World) -> Session {
+    let mut session = world.session().await;
+    let schema = "create table source as select generate_series(1, 9) as id; create table log (id int);
+        create function note(i int) returns int language plpgsql as $$ begin
+            insert into log values (i);
+            if i = 3 and current_setting('app.fails', true) = 'on' then raise lock_not_available; end if;
+            return i;
+        end $$";
+    run(&mut session, schema).await;
+    run(&mut session, "begin").await;
+    session
+}
+
+/// The subquery keeps the calls from being postponed, so a write lets an open portal make them all.
+const NOTING: &str = "select (select note(id)) from source";
+
+#[tokio::test]
+async fn a_retry_closes_the_portals_that_the_protocol_has_closed() {
+    let params = BindParams { parameter_formats: &[], parameters: &[], result_formats: &[] };
+    for (portal, closer) in [("c", "Close"), ("", "Close"), ("", "Bind"), ("", "Query")] {
+        let mut logs = Vec::new();
+        for loses in [false, true] {
+            let world = World::new().await;
+            let mut session = logging_block(&world).await;
+            let mut sink = TextSink::default();
+            session.parse("noting", NOTING, &[]).await.unwrap();
+            session.bind(portal, "noting", params).await.unwrap();
+            session.execute(portal, 1, &mut sink).await.unwrap();
+            match closer {
+                "Close" => session.close_portal(portal),
+                "Bind" => session.bind("", "noting", params).await.unwrap(),
+                _ => {}
+            }
+            session.sync(&mut sink).await.unwrap();
+            run(&mut session, "insert into log values (0)").await;
+            if loses {
+                assert!(world.kv.wound(session.attempt_id().unwrap()));
+            }
+            session.simple_query("commit", &mut sink).await.unwrap();
+            logs.push(run_block(&mut session, "select id from log order by id").await);
+        }
+        assert_eq!(logs[0], logs[1], "{closer} of {portal:?}");
+    }
+}
+
+#[tokio::test]
+async fn no_retry_revives_a_cursor_whose_fetch_was_interrupted() {
+    let world = World::new().await;
+    let mut session = logging_block(&world).await;
+    run(&mut session, &format!("declare c cursor for {NOTING}")).await;
+    for sql in ["fetch c", "savepoint s", "set local app.fails = 'on'"] {
+        run(&mut session, sql).await;
+    }
+    assert!(run_block(&mut session, "fetch all c").await.contains("ERROR 55P03"));
+    for sql in ["rollback to s", "insert into log values (0)"] {
+        run(&mut session, sql).await;
+    }
+    assert!(world.kv.wound(session.attempt_id().unwrap()));
+    assert!(run_block(&mut session, "commit").await.contains("ERROR 40001"));
+}
+
+#[tokio::test]
+async fn a_close_message_frees_the_name_of_a_routines_cursor() {
+    let world = World::new().await;
+    let mut session = logging_block(&world).await;
+    let open = "do $$ declare c refcursor = 'c'; begin open c for table source; end $$";
+    run(&mut session, open).await;
+    session.close_portal("c");
+    session.simple_query(open, &mut TextSink::default()).await.unwrap();
+    assert!(world.kv.wound(session.attempt_id().unwrap()));
+    session.simple_query("commit", &mut TextSink::default()).await.unwrap();
 }

@@ -240,7 +240,7 @@ impl Session {
             self.fresh_catalog().await?;
         }
         if portal.is_empty() {
-            self.portals.remove("");
+            self.close_portal("");
         } else if self.portals.get(portal).is_some() {
             return Err(duplicate_portal(portal));
         } else if !Session::runs_in_failed_block(&prepared.plan.lock().planned) {
@@ -307,9 +307,19 @@ impl Session {
         }
     }
 
-    /// Closes a portal; an unknown name is not an error.
+    /// Closes a portal or a function's cursor; an unknown name is not an error.
     pub fn close_portal(&mut self, name: &str) {
-        if self.portals.remove(name).is_some() && !name.is_empty() {
+        let portal = self.portals.remove(name);
+        if name.is_empty() {
+            if portal.is_some_and(|portal| portal.is_suspended()) {
+                self.txn.journal.add_closed(name);
+            }
+            return;
+        }
+        let is_of_function =
+            self.txn.open().is_some_and(|t| t.attempt.deferred.cursors(|cursors| cursors.close(Some(name))));
+        if is_of_function || portal.is_some() {
+            self.txn.journal.add_closed(name);
             self.client.note_cursors(&self.txn, &self.portals);
         }
     }

@@ -139,6 +139,7 @@ impl Session {
                         drawn: Vec::new(),
                         locks: (ending == Ending::Interrupted).then(|| self.client.locks.mark()),
                         portals,
+                        closed: Vec::new(),
                         answer,
                         ending,
                         loose_under: None,

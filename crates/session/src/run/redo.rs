@@ -347,6 +347,9 @@ impl Session {
             if matches!(step.ending, Ending::Failed | Ending::Interrupted) {
                 self.txn.pass(Transition::Fail);
             }
+            for name in &step.closed {
+                self.close_portal(name);
+            }
         }
         self.client.adopt_read_only(&mut self.txn);
         self.lease().await.map(|()| !self.txn.is_barred())

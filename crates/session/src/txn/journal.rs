@@ -82,6 +82,8 @@ pub(crate) struct Step {
     pub(crate) locks: Option<LockCounts>,
     /// The number of portals that had been created before the step.
     pub(crate) portals: u64,
+    /// The portals that messages of the protocol have closed between this step and the next.
+    pub(crate) closed: Vec<String>,
     /// The digest of the step's answer; `None` for a lone statement whose commit is expected at once.
     pub(crate) answer: Option<u64>,
     pub(crate) ending: Ending,
@@ -335,6 +337,14 @@ impl Journal {
         }
     }
 
+    /// Records that the protocol has closed a portal. A replay that left it open would compute its other rows.
+    pub(crate) fn add_closed(&mut self, portal: &str) {
+        if let Some(step) = self.steps.last_mut() {
+            step.closed.push(portal.to_owned());
+            self.bytes += size_of::<String>() + portal.len();
+        }
+    }
+
     /// The size of the steps with their data.
     pub(crate) fn held_bytes(&self) -> usize {
         self.bytes + self.copied
@@ -396,6 +406,7 @@ mod tests {
             drawn: Vec::new(),
             locks: None,
             portals: 0,
+            closed: Vec::new(),
             answer: None,
             ending: Ending::Done,
             loose_under: None,

@@ -58,7 +58,15 @@ impl Txn {
         let deferred = &self.attempt.deferred;
         let has_cursors = deferred.has_cursors() || portals.any(Portal::is_suspended);
         let calls_nothing = matches!(&step.request, Request::Run(call) if runs_no_code(&call.plan.planned));
+        // A replay would leave the failed portal running. It does not start that of the interrupted step itself.
+        let own = match &step.request {
+            Request::Run(call) => call.suspends.as_ref().map(|suspension| suspension.serial),
+            _ => None,
+        };
+        let has_failed =
+            |portal: &Portal| portal.has_failed() && !portal.is_held_over() && Some(portal.serial) != own;
         if (has_cursors && !calls_nothing)
+            || portals.any(has_failed)
             || portals.any(Portal::is_moved_by_routine)
             || deferred.has_descriptors()
             || step.drawn.iter().any(|drawn| drawn.is_set())
