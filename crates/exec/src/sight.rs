@@ -119,7 +119,7 @@ impl Statement {
     }
 
     /// Hides all further writes from the statement. Call it when a plan that may write begins to run.
-    pub(crate) fn open_sight(&self) {
+    pub fn open_sight(&self) {
         if self.sight.given == Sight::Latest {
             let open = OpenSight { txn: self.txn.clone(), sight: self.txn.open_sight() };
             *self.sight.own.lock() = Some(open);

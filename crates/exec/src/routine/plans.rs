@@ -113,13 +113,28 @@ impl Value {
             domain: None,
             row: None,
             is_integral: super::integers::is_integral(&expr),
-            needs_snapshot: expr.any(&mut |e| {
-                matches!(e, Expr::Routine { routine, .. } if routine.desc.volatility == RoutineVolatility::Stable)
-            }),
+            needs_snapshot: expr.any(&mut is_stable_call),
             expr,
             calls,
         }
     }
+}
+
+fn is_stable_call(e: &Expr) -> bool {
+    matches!(e, Expr::Routine { routine, .. } if routine.desc.volatility == RoutineVolatility::Stable)
+}
+
+/// `true` if a STABLE routine is called after an effect, which it must not see. Only a query hides its own writes.
+fn reads_after_effect(e: &Expr, follows_effect: bool) -> bool {
+    if is_stable_call(e) && (follows_effect || e.has_effects()) {
+        return true;
+    }
+    let (mut follows_effect, mut reads) = (follows_effect, false);
+    e.for_each_child(&mut |operand| {
+        reads = reads || reads_after_effect(operand, follows_effect);
+        follows_effect = follows_effect || operand.has_effects();
+    });
+    reads
 }
 
 /// A statement of a routine, with all that its runs have in common.
@@ -406,7 +421,8 @@ impl<'b> Run<'_, 'b> {
                 value.expr = Expr::Cast { input, from, to, context: CastContext::Implicit };
             }
             // The functions that a statement calls read that statement's snapshot.
-            if usage == Usage::Expression || value.calls == Calls::Nothing {
+            let needs_query = value.needs_snapshot && reads_after_effect(&value.expr, false);
+            if usage == Usage::Expression && !needs_query || value.calls == Calls::Nothing {
                 self.authorize(&planned.needs)?;
                 let now = has_read_clock.then(|| self.host.statement().eval.now());
                 return Ok((Form::Value(value), Basis { now, ..self.basis(read) }));

@@ -105,6 +105,10 @@ impl Session {
         sink: &mut dyn ResultSink,
     ) -> Result<Vec<Datum>, SqlError> {
         let caller = self.statement_with(params)?;
+        if args.iter().any(Expr::has_effects) {
+            // A stable function among the arguments must not see the writes of the others.
+            caller.open_sight();
+        }
         let mut values = Vec::with_capacity(args.len());
         for e in args {
             let ctx = caller.ctx();
