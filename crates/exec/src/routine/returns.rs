@@ -109,11 +109,17 @@ impl Run<'_, '_> {
             }
         }
         let assigned = self.assigned(sql).await?;
-        if !routine.gives_rows() {
+        let row = if routine.gives_rows() {
+            self.result_row(assigned).await
+        } else {
             let (value, from) = assigned.value();
-            return Ok(vec![self.convert(value, &from, &routine.result).await?]);
-        }
-        self.result_row(assigned).await
+            self.convert(value, &from, &routine.result).await.map(|value| vec![value])
+        };
+        // PostgreSQL converts the value of RETURN outside all blocks. Programs of earlier releases run under 15, and may
+        // rely on their handlers.
+        self.is_result_refused =
+            row.is_err() && !routine.desc.returns_set && self.profile.postgres_version.is_18();
+        row
     }
 
     /// A row in the columns of the function's result.

@@ -58,6 +58,8 @@ pub struct Run<'h, 'b> {
     pub(super) caught: Vec<SqlError>,
     /// The error on its way out has this call's line in its context.
     pub(super) is_error_placed: bool,
+    /// The error on its way out is about the type of the returned value. No handler of this call catches it.
+    pub(super) is_result_refused: bool,
     /// Steps since others had their turn.
     steps: u32,
     /// The next query is a cursor's.
@@ -101,6 +103,7 @@ impl<'h, 'b> Run<'h, 'b> {
             row_count: 0,
             caught: Vec::new(),
             is_error_placed: false,
+            is_result_refused: false,
             steps: 0,
             keeps_keys: false,
             prints_parameters: None,
@@ -294,7 +297,7 @@ impl<'h, 'b> Run<'h, 'b> {
         if is_fatal {
             return Err(error);
         }
-        let Some(handler) = handler else {
+        let Some(handler) = handler.filter(|_| !self.is_result_refused) else {
             // A block around this one goes back to its own mark, which has to be the last one then.
             self.host.keep().await?;
             return Err(error);
