@@ -246,3 +246,12 @@ async fn a_declared_domain_is_described_and_checked() {
     assert_eq!(run(&mut s, "q", &[Some(b"3")]).await.unwrap(), "3 | age\nSELECT 1\n");
     assert!(run(&mut s, "q", &[Some(b"-3")]).await.unwrap_err().contains("23514"));
 }
+
+#[tokio::test]
+async fn the_arguments_of_execute_take_no_bound_parameter() {
+    let world = World::new().await;
+    let mut s = table(&world).await;
+    simple(&mut s, "prepare q (text) as update t set b = $1").await;
+    let e = s.parse("", "execute q ($1)", &[25]).await.unwrap_err();
+    assert_eq!(e.state.code(), "42P02");
+}

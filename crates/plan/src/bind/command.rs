@@ -111,6 +111,7 @@ impl Binder<'_> {
                 let scope = Scope::default();
                 for a in args {
                     let e = self.expr(a, &mut Cx::new(&scope, Clause::Execute))?;
+                    super::params::refuse_in(&e)?;
                     bound.push(Lowerer::new(self.ctx.snapshot).expr_alone(&e)?);
                 }
                 let types = bound.iter().map(Expr::ty).collect();

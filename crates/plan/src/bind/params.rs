@@ -19,6 +19,18 @@ pub(super) fn undefined(text: &str, position: u32) -> SqlError {
     SqlError::new(SqlState::UNDEFINED_PARAMETER, format!("there is no parameter {text}")).at(position)
 }
 
+/// Fails with 42P02 if an expression that is computed without its statement's parameters mentions one.
+pub(super) fn refuse_in(expr: &Expr) -> Result<()> {
+    let mut found = None;
+    expr.any(&mut |part| {
+        if let Expr::Param { index, .. } = part {
+            found = Some(*index);
+        }
+        found.is_some()
+    });
+    found.map_or(Ok(()), |index| Err(undefined(&format!("${}", index + 1), 0)))
+}
+
 #[derive(Debug, Default)]
 pub(crate) struct Params {
     /// `Unknown` until the client declares the type or the binder infers it from the context.
