@@ -89,7 +89,9 @@ fn listed(version: PostgresVersion) -> Vec<&'static Setting> {
     // PostgreSQL shows these only by name. Under 15 they stay listed, as in earlier releases.
     const UNLISTED: [&str; 5] =
         ["default_with_oids", "is_superuser", "role", "seed", "session_authorization"];
-    let is_listed = |setting: &&Setting| !version.is_18() || !UNLISTED.contains(&setting.name);
+    let is_listed = |setting: &&Setting| {
+        setting.name != table::RENEGOTIATION_LIMIT && (!version.is_18() || !UNLISTED.contains(&setting.name))
+    };
     let mut all: Vec<_> = table::all(version).filter(is_listed).collect();
     all.sort_by_cached_key(|setting| setting.name.to_ascii_lowercase());
     all

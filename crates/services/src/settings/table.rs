@@ -151,6 +151,9 @@ pub(super) const SPANNER_READONLY: &str = "spanner.readonly";
 /// The setting that makes the rest of a transaction a security-restricted operation of a role.
 pub(super) const RESTRICTED_ROLE: &str = "restricted_role";
 
+/// An obsolete setting, which older releases of Npgsql and pgx send with each encrypted login.
+pub(super) const RENEGOTIATION_LIMIT: &str = "ssl_renegotiation_limit";
+
 /// The settings of version 15 but [those of the server](super::server), sorted by name without regard to case.
 pub static SETTINGS: &[Setting] = &[
     user("after_receipt", "", Kind::Receipt),
@@ -383,6 +386,7 @@ pub static SETTINGS: &[Setting] = &[
     user("spanner.default_sequence_kind", "", Kind::Enum(&["", "bit_reversed_positive"])),
     user("spanner.read_only_staleness", "STRONG", Kind::SpannerStaleness),
     user(SPANNER_READONLY, "off", B),
+    fixed(RENEGOTIATION_LIMIT, "0", number(0, 0)),
     reported("standard_conforming_strings", "on", B),
     user("statement_memory_limit", "256MB", kilobytes(0)),
     user("statement_timeout", "0", milliseconds(0)),

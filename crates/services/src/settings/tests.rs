@@ -153,3 +153,11 @@ fn an_unknown_setting_of_spanner_fails_a_login_unless_it_is_stored() {
     assert_eq!(Settings::at_login(setter, &[], &[], &given).unwrap_err().state.code(), "0A000");
     assert!(!Settings::at_login(setter, &[], &given, &[]).unwrap().is_given("spanner.copy_upsert"));
 }
+
+#[test]
+fn a_driver_may_switch_renegotiation_off() {
+    let mut s = logged_in("root", &[("ssl_renegotiation_limit".into(), "0".into())]);
+    assert_eq!(&*s.show("ssl_renegotiation_limit").unwrap().1, "0");
+    assert_eq!(s.set("ssl_renegotiation_limit", Some("1"), false).unwrap_err().state.code(), "22023");
+    assert!(s.all().iter().all(|(name, _)| name != "ssl_renegotiation_limit"));
+}
