@@ -5,7 +5,6 @@ use crate::api::Severity;
 use crate::factory::SessionFactory;
 use crate::held::SessionMemory;
 use crate::measure::StatementClock;
-use crate::protocol::statements::PreparedStatements;
 use crate::roles::Identity;
 use crate::run::again::Again;
 use crate::txn::Txn;
@@ -168,12 +167,6 @@ impl Client {
         info.enter("active", self.clock.started);
         info.query = text;
         info.query_started = self.clock.started;
-    }
-
-    /// Updates `pg_prepared_statements` and the memory estimate after a named statement was added or removed.
-    pub(crate) fn note_prepared(&mut self, statements: &mut PreparedStatements) {
-        let listed = statements.recount();
-        self.info.lock().prepared = listed;
     }
 
     /// Sends ParameterStatus for the settings that have changed.

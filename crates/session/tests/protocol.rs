@@ -255,3 +255,22 @@ async fn the_arguments_of_execute_take_no_bound_parameter() {
     let e = s.parse("", "execute q ($1)", &[25]).await.unwrap_err();
     assert_eq!(e.state.code(), "42P02");
 }
+
+#[tokio::test]
+async fn the_list_of_prepared_statements_follows_each_change() {
+    let world = World::new().await;
+    let mut s = world.session().await;
+    for name in ["", "a", "b", "c"] {
+        s.parse(name, "select 1", &[]).await.unwrap();
+    }
+    s.close_statement("");
+    s.close_statement("b");
+    let listed = "select 'of:' || coalesce(string_agg(name, ',' order by name), '') || '.' from pg_prepared_statements";
+    for (change, names) in
+        [("prepare d as select 2", "a,c,d"), ("deallocate a", "c,d"), ("deallocate all", "")]
+    {
+        simple(&mut s, change).await;
+        let answer = simple(&mut s, listed).await;
+        assert!(answer.contains(&format!("of:{names}.")), "{change}: {answer}");
+    }
+}

@@ -326,8 +326,7 @@ impl Session {
                 self.client.sequences.discard();
                 self.portals.clear();
                 self.client.note_cursors(&self.txn, &self.portals);
-                self.statements.close_named();
-                self.client.note_prepared(&mut self.statements);
+                self.client.remove_all_prepared(&mut self.statements);
                 self.plans.clear();
                 self.discard_temporary();
                 self.client.settings.lock().discard_all();

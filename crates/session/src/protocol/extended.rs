@@ -114,10 +114,7 @@ impl Session {
         }
         let mut prepared = Prepared::new(text, parsed, plan, false, self.client.now());
         prepared.round = Some(self.statements.round);
-        self.statements.by_name.insert(name.to_owned(), Arc::new(prepared));
-        if !name.is_empty() {
-            self.client.note_prepared(&mut self.statements);
-        }
+        self.client.add_prepared(&mut self.statements, name, prepared);
         Ok(())
     }
 
@@ -301,9 +298,8 @@ impl Session {
     /// Closes a statement; an unknown name is not an error. Its portals stay open. PostgreSQL does the same, although
     /// its manual says otherwise.
     pub fn close_statement(&mut self, name: &str) {
-        if self.statements.by_name.remove(name).is_some() && !name.is_empty() {
+        if self.client.remove_prepared(&mut self.statements, name) && !name.is_empty() {
             self.txn.note_changed_statements();
-            self.client.note_prepared(&mut self.statements);
         }
     }
 

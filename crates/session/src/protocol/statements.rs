@@ -10,6 +10,7 @@ use meridian_types::QuickMap;
 use parking_lot::Mutex;
 
 use crate::cache::CachedPlan;
+use crate::client::Client;
 use crate::txn::Txn;
 use crate::txn::journal::PLAN_BYTES_PER_TEXT_BYTE;
 
@@ -46,6 +47,23 @@ impl Prepared {
     pub(crate) fn text(&self) -> &Arc<str> {
         &self.text
     }
+
+    fn bytes(&self) -> usize {
+        self.text.len() * PLAN_BYTES_PER_TEXT_BYTE
+    }
+
+    /// Its row of `pg_prepared_statements`.
+    fn listed(&self, name: &str) -> PreparedInfo {
+        let plan = self.plan.lock();
+        PreparedInfo {
+            name: name.to_owned(),
+            statement: self.text.clone(),
+            created: self.created,
+            types: plan.planned.param_types.clone(),
+            results: plan.rows.as_ref().map(|rows| rows.fields.iter().map(|f| f.data_type.oid()).collect()),
+            from_sql: self.from_sql,
+        }
+    }
 }
 
 #[derive(Default)]
@@ -68,35 +86,9 @@ impl PreparedStatements {
         self.by_name.get(name).cloned().ok_or_else(|| unknown_statement(name))
     }
 
-    /// The unnamed statement stays, because SQL cannot name it.
-    pub(crate) fn close_named(&mut self) {
-        self.by_name.retain(|name, _| name.is_empty());
-    }
-
-    /// Estimated memory of the named statements, as of the last [`Self::recount`].
+    /// Estimated memory of the named statements.
     pub(crate) fn bytes(&self) -> usize {
         self.bytes
-    }
-
-    /// Updates the memory estimate, and returns the rows of `pg_prepared_statements`.
-    pub(crate) fn recount(&mut self) -> Vec<PreparedInfo> {
-        let named = self.by_name.iter().filter(|(name, _)| !name.is_empty());
-        self.bytes = named.clone().map(|(_, p)| p.text.len() * PLAN_BYTES_PER_TEXT_BYTE).sum();
-        let rows = named.map(|(name, p)| {
-            let plan = p.plan.lock();
-            PreparedInfo {
-                name: name.clone(),
-                statement: p.text.clone(),
-                created: p.created,
-                types: plan.planned.param_types.clone(),
-                results: plan
-                    .rows
-                    .as_ref()
-                    .map(|rows| rows.fields.iter().map(|f| f.data_type.oid()).collect()),
-                from_sql: p.from_sql,
-            }
-        });
-        rows.collect()
     }
 
     /// Refuses a cycle of EXECUTE statements, which a client can build with Parse.
@@ -119,6 +111,36 @@ impl PreparedStatements {
             }
         }
         Err(SqlError::new(SqlState::STATEMENT_TOO_COMPLEX, "stack depth limit exceeded"))
+    }
+}
+
+/// These keep the memory estimate and `pg_prepared_statements` in step. Neither counts the unnamed statement.
+impl Client {
+    /// Adds a statement under a name that is free.
+    pub(crate) fn add_prepared(&self, statements: &mut PreparedStatements, name: &str, prepared: Prepared) {
+        if !name.is_empty() {
+            statements.bytes += prepared.bytes();
+            let row = prepared.listed(name);
+            self.info.lock().prepared.push(row);
+        }
+        statements.by_name.insert(name.to_owned(), Arc::new(prepared));
+    }
+
+    /// `false` if no statement has the name.
+    pub(crate) fn remove_prepared(&self, statements: &mut PreparedStatements, name: &str) -> bool {
+        let Some(prepared) = statements.by_name.remove(name) else { return false };
+        if !name.is_empty() {
+            statements.bytes -= prepared.bytes();
+            self.info.lock().prepared.retain(|row| row.name != name);
+        }
+        true
+    }
+
+    /// The unnamed statement stays, because SQL cannot name it.
+    pub(crate) fn remove_all_prepared(&self, statements: &mut PreparedStatements) {
+        statements.by_name.retain(|name, _| name.is_empty());
+        statements.bytes = 0;
+        self.info.lock().prepared.clear();
     }
 }
 

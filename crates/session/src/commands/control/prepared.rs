@@ -29,11 +29,8 @@ impl Session {
         self.txn.note_changed_statements();
         self.txn.note_parameters(&plan.planned);
         let text = parsed.query_string();
-        self.statements.by_name.insert(
-            name.to_owned(),
-            Arc::new(Prepared::new(text, Some(parsed), plan, true, self.client.now())),
-        );
-        self.client.note_prepared(&mut self.statements);
+        let prepared = Prepared::new(text, Some(parsed), plan, true, self.client.now());
+        self.client.add_prepared(&mut self.statements, name, prepared);
         Ok("PREPARE")
     }
 
@@ -152,15 +149,13 @@ impl Client {
         statements: &mut PreparedStatements,
         name: Option<&str>,
     ) -> Result<&'static str, SqlError> {
-        let tag = match name {
+        match name {
             None => {
-                statements.close_named();
-                "DEALLOCATE ALL"
+                self.remove_all_prepared(statements);
+                Ok("DEALLOCATE ALL")
             }
-            Some(name) if statements.by_name.remove(name).is_some() => "DEALLOCATE",
-            Some(name) => return Err(unknown_statement(name)),
-        };
-        self.note_prepared(statements);
-        Ok(tag)
+            Some(name) if self.remove_prepared(statements, name) => Ok("DEALLOCATE"),
+            Some(name) => Err(unknown_statement(name)),
+        }
     }
 }
