@@ -46,6 +46,13 @@ impl<'e> Guards<'e> {
         guards
     }
 
+    /// Leaves out the operands that hold one of these subqueries, which have no answers until the calls are made.
+    pub(super) fn leave_out(&mut self, postponed: &[&Subquery]) {
+        let mut is_postponed =
+            |e: &Expr| matches!(e, Expr::Subquery(s) if postponed.iter().any(|p| std::ptr::eq(*p, &**s)));
+        self.operands.retain(|(e, _)| !e.any(&mut is_postponed));
+    }
+
     fn find(&mut self, e: &'e Expr, subquery: &Subquery) -> bool {
         let before = self.operands.len();
         let is_found = match e {

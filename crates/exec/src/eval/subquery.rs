@@ -11,7 +11,9 @@ use std::hash::{Hash, Hasher};
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
 
-use meridian_datum::{ArrayValue, Batch, Column, Datum, Result, SqlError, SqlState, lookup_aggregate};
+use meridian_datum::{
+    ArrayValue, Batch, Column, DataType, Datum, Result, SqlError, SqlState, lookup_aggregate,
+};
 use meridian_plan::expr::{SharedResult, Subquery, SubqueryComparison, SubqueryKind};
 use meridian_plan::{Expr, same_value};
 use meridian_tuning::{shortcut, tunable};
@@ -80,7 +82,7 @@ impl Resolved {
         self.answers.iter().any(|(of, answer)| *of == address(call) && matches!(answer, Answer::Constant(_)))
     }
 
-    /// Must follow the answers of all other subqueries, whose guards would take the NULL for a value.
+    /// Gives these subqueries NULL as their answer, until a row asks for them.
     fn postpone(&mut self, subqueries: &[&Subquery]) {
         for s in subqueries {
             self.postponed.push(address(*s));
@@ -144,9 +146,23 @@ type ValueKey = (usize, Arguments);
 #[derive(Clone, Debug)]
 struct Arguments(Vec<Datum>);
 
+/// `false` if rows within two equal values differ in their types. Only its type tells a `json` field from a `text` one.
+fn same_row_types(a: &Datum, b: &Datum) -> bool {
+    let same_all = |a: &[Datum], b: &[Datum]| a.iter().zip(b).all(|(a, b)| same_row_types(a, b));
+    match (a, b) {
+        (Datum::Record(a), Datum::Record(b)) => {
+            let any = DataType::Record;
+            a.type_within(&any).is_identical(b.type_within(&any)) && same_all(a, b)
+        }
+        (Datum::Array(a), Datum::Array(b)) => same_all(a.elements(), b.elements()),
+        _ => true,
+    }
+}
+
 impl PartialEq for Arguments {
     fn eq(&self, other: &Arguments) -> bool {
-        self.0.len() == other.0.len() && self.0.iter().zip(&other.0).all(|(a, b)| same_value(a, b))
+        self.0.len() == other.0.len()
+            && self.0.iter().zip(&other.0).all(|(a, b)| same_value(a, b) && same_row_types(a, b))
     }
 }
 
@@ -319,6 +335,9 @@ impl<'e> Asked<'e> {
             asked.postponed =
                 asked.subqueries.iter().filter(|(s, guards)| waits(s, guards)).map(|(s, _)| *s).collect();
             asked.subqueries.retain(|(s, guards)| !waits(s, guards));
+            for (_, guards) in &mut asked.subqueries {
+                guards.leave_out(&asked.postponed);
+            }
         }
         asked
     }
@@ -561,7 +580,7 @@ impl Scope<'_> {
         let element = s.ty.element().expect("ARRAY(subquery) has an array type");
         let values: Vec<Datum> = rows.rows.iter().map(|r| r[0].clone()).collect();
         // Values of a domain over an array are elements. Other arrays are joined into one with a dimension more.
-        let is_nested = matches!(element, meridian_datum::DataType::Array(_));
+        let is_nested = matches!(element, DataType::Array(_));
         if s.plan.types[0].is_array() && !is_nested && !values.is_empty() {
             let function = lookup_aggregate("array_agg", std::slice::from_ref(&s.ty))?;
             let mut state = function.init();
