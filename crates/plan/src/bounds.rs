@@ -112,6 +112,13 @@ pub(crate) fn time_bound(value: &Expr, ty: &DataType, is_upper: bool) -> Option<
     Some(call(if is_upper { &LATEST } else { &EARLIEST }, args, ty.without_modifier()))
 }
 
+/// A time in the finer type `ty`. Unlike a cast it never fails: the dates beyond that type's range share one value.
+pub(crate) fn finer_time(value: &Expr, ty: &DataType) -> Option<Expr> {
+    time_kind(&value.ty().base())?;
+    let args = vec![value.clone(), Expr::Const(Datum::text(time_kind(ty)?), DataType::Text)];
+    Some(call(&FINER_TIME, args, ty.without_modifier()))
+}
+
 /// The value of [`time_bound`]. Where a conversion fails, that side of the range is open.
 pub(crate) fn time_edge(eval: &EvalContext, value: &Datum, kind: &str, is_upper: bool) -> Datum {
     let us = microseconds(eval, value, kind == "timestamptz", is_upper);
@@ -215,6 +222,16 @@ static LATEST: FunctionDef = FunctionDef {
     name: "latest",
     eval: Code::Plain(|eval, args| {
         Ok(time_edge(eval, &args[0], args[1].expect_str().unwrap_or_default(), true))
+    }),
+    ..EARLIEST
+};
+
+static FINER_TIME: FunctionDef = FunctionDef {
+    name: "finer_time",
+    eval: Code::Plain(|eval, args| {
+        // An infinite date has no microseconds, so it becomes the open end on its own side.
+        let is_upper = matches!(args[0], Datum::Date(i32::MAX));
+        Ok(time_edge(eval, &args[0], args[1].expect_str().unwrap_or_default(), is_upper))
     }),
     ..EARLIEST
 };

@@ -9,6 +9,7 @@ use meridian_kv_api::Locking;
 use meridian_tuning::tunable;
 
 use super::access::{stored_columns, types_of};
+use super::join_keys::{sides, widened_pairs};
 use super::merge::Merging;
 use super::partial::{self, Row};
 use super::{Demand, Lowered, Lowerer, plan};
@@ -203,6 +204,10 @@ impl Lowerer<'_> {
             return self.merge(merging, (l, r), &rest, (&demand.order, rows));
         }
         let (l, r) = (l.in_any_order(), r.in_any_order());
+        // Wider keys only stand in where the join would try all pairs. NOT IN has no conditions beside its keys.
+        let is_keyless = pairs.is_empty() && kind != JoinKind::NullAwareAnti;
+        let pairs = if is_keyless { widened_pairs(on, &lcols, &rcols) } else { pairs };
+        let swapped: Vec<Pair> = pairs.iter().map(|(l, r)| (r.clone(), l.clone())).collect();
         if pairs.is_empty() || (is_forced && !matches!(kind, JoinKind::Right | JoinKind::Full)) {
             return self.nested_loop(kind, l, r, on, rows);
         }
@@ -651,24 +656,10 @@ pub(super) fn equalities(on: &[Expr], left: &ColSet, right: &ColSet) -> (Vec<Pai
     let mut pairs = Vec::new();
     let mut rest = Vec::new();
     for c in on {
-        if let Expr::Call { function, args } = c
-            && function.def.name == "="
-            && args.len() == 2
-            && hashable(&function.arg_types)
-            && !c.has_subquery()
-        {
-            let (a, b) = (args[0].cols(), args[1].cols());
-            let side = |x: &ColSet, own: &ColSet, other: &ColSet| x.intersects(own) && !x.intersects(other);
-            if side(&a, left, right) && side(&b, right, left) {
-                pairs.push((args[0].clone(), args[1].clone()));
-                continue;
-            }
-            if side(&b, left, right) && side(&a, right, left) {
-                pairs.push((args[1].clone(), args[0].clone()));
-                continue;
-            }
+        match sides(c, left, right) {
+            Some((types, l, r)) if hashable(types) => pairs.push((l.clone(), r.clone())),
+            _ => rest.push(c.clone()),
         }
-        rest.push(c.clone());
     }
     (pairs, rest)
 }

@@ -16,6 +16,7 @@ mod hoist;
 mod intersection;
 mod inverted;
 mod join;
+mod join_keys;
 mod late_fetch;
 mod limit;
 mod lock_rows;
