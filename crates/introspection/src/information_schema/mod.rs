@@ -22,7 +22,14 @@ use crate::pg_catalog::{Context, Rows, sequences, views};
 
 /// The rows of one table.
 pub(crate) fn rows(ctx: Context<'_>, table: &VirtualTable) -> Rows {
-    let rows = match table.name {
+    let rows = of_all_relations(ctx, table);
+    // The owner of a domain sees all its uses, whatever it may do with their tables.
+    if table.name == "column_domain_usage" { rows } else { privileges::visible(ctx, table, rows) }
+}
+
+/// The rows of one table, also those about relations that the role may not know of.
+fn of_all_relations(ctx: Context<'_>, table: &VirtualTable) -> Rows {
+    match table.name {
         "tables" => tables(ctx, table),
         "columns" => columns::all_columns(ctx, table),
         "schemata" => schemata(ctx, table),
@@ -73,8 +80,7 @@ pub(crate) fn rows(ctx: Context<'_>, table: &VirtualTable) -> Rows {
         }
         // The others are about foreign data and transforms.
         _ => Vec::new(),
-    };
-    privileges::visible(ctx, table, rows)
+    }
 }
 
 fn one<const N: usize>(table: &VirtualTable, columns: &str, values: [Datum; N]) -> Rows {
@@ -159,7 +165,7 @@ fn part_of(ctx: Context<'_>, table: &VirtualTable, whole: &str) -> Rows {
     let place = |name| whole.columns.iter().position(|c| c.name == name).expect("it has the column");
     let places: Vec<usize> = table.columns.iter().map(|c| place(c.name)).collect();
     let part = |row: Vec<Datum>| places.iter().map(|at| row[*at].clone()).collect::<Vec<_>>();
-    rows(ctx, whole).into_iter().map(part).filter(|row| !row.iter().any(Datum::is_null)).collect()
+    of_all_relations(ctx, whole).into_iter().map(part).filter(|row| !row.iter().any(Datum::is_null)).collect()
 }
 
 fn tables(ctx: Context<'_>, table: &VirtualTable) -> Rows {

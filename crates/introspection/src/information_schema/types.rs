@@ -1,6 +1,6 @@
 //! Domains, composite types, and the elements of arrays.
 
-use meridian_catalog::{ColumnId, DomainDesc, Head, Object, Returns, VirtualTable};
+use meridian_catalog::{ColumnId, DomainDesc, Head, Object, ObjectId, Part, Returns, VirtualTable};
 use meridian_datum::{DataType, Datum};
 
 use super::routines::{all_routines, specific_name};
@@ -141,13 +141,19 @@ pub(super) fn elements(ctx: Context<'_>, table: &VirtualTable) -> Rows {
         name_type(&mut rows, ctx, table, "udt", element);
     };
     let who = viewer(ctx);
-    let tables = ctx.tables().filter(|(t, _)| t.materialized.is_none() && concerns(ctx, &who, t.id.into()));
-    for (t, schema) in tables {
-        columns(t).for_each(|c| add(text(&*schema.name), &t.name, "TABLE", t.attnum(c.id), &c.ty));
+    let sees = |id: ObjectId, column: ColumnId| {
+        concerns(ctx, &who, id) || !who.may(ctx.scope.snapshot, id, Part::Column(column)).is_empty()
+    };
+    for (t, schema) in ctx.tables().filter(|(t, _)| t.materialized.is_none()) {
+        for c in columns(t).filter(|c| c.ty.is_array() && sees(t.id.into(), c.id)) {
+            add(text(&*schema.name), &t.name, "TABLE", t.attnum(c.id), &c.ty);
+        }
     }
-    for (view, schema) in views::views(ctx).filter(|(view, _)| concerns(ctx, &who, view.head.id)) {
-        for (column, number) in view.columns.iter().zip(1..) {
-            add(text(&*schema.name), &view.head.name, "TABLE", number, &column.ty);
+    for (view, schema) in views::views(ctx) {
+        for (column, number) in view.columns.iter().zip(1u32..) {
+            if column.ty.is_array() && sees(view.head.id, ColumnId(number)) {
+                add(text(&*schema.name), &view.head.name, "TABLE", number, &column.ty);
+            }
         }
     }
     for (desc, composite) in user_types::composites(ctx).filter(|(desc, _)| concerns(ctx, &who, desc.head.id))
