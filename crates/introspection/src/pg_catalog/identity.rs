@@ -7,7 +7,7 @@ use meridian_catalog::{
 use meridian_datum::{DataType, Datum, Result};
 
 use super::databases::extension_oid;
-use super::dependencies::{EXTENSION, REWRITE, TYPE, address};
+use super::dependencies::{DEFAULT, EXTENSION, POLICY, REWRITE, TRIGGER, TYPE, address};
 use super::maker::texts;
 use super::relations::{columns, listed, shown_default};
 use super::{addresses, constraints};
@@ -62,7 +62,13 @@ pub(crate) fn evaluate(function: CatalogFunction, args: &[Datum], scope: Scope<'
     let found = if described.is_some() { described } else { addresses::identify(scope, wanted)? };
     let quoted = |name: Option<String>| Datum::from(name.as_deref().map(quote_ident));
     let fields = match (found, function == CatalogFunction::IdentifyObject) {
-        (Some(it), true) => vec![it.kind.into(), quoted(it.schema), quoted(it.name), it.identity.into()],
+        (Some(it), true) => {
+            // Unlike event triggers, this function gives a column the name of its relation, and a schema only to what
+            // has one in its own catalog.
+            let name = if wanted.2 == 0 { it.name } else { it.names.iter().rev().nth(1).cloned() };
+            let schema = it.schema.filter(|_| ![DEFAULT, POLICY, REWRITE, TRIGGER].contains(&wanted.0));
+            vec![it.kind.into(), quoted(schema), quoted(name), it.identity.into()]
+        }
         (Some(it), false) => vec![it.kind.into(), texts(it.names), texts(it.args)],
         (None, is_identity) => {
             let kind = Datum::from(addresses::kind_of(wanted.0)?);

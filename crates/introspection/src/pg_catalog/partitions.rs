@@ -93,6 +93,8 @@ pub(super) fn pg_partitioned_table(ctx: Context<'_>, table: &VirtualTable) -> Ro
         });
         let texts: Vec<&str> = texts.collect();
         let types = partitioning.types(t);
+        let is_hashed = matches!(partitioning.strategy, Strategy::Hash);
+        let method = if is_hashed { AccessMethod::Hash } else { AccessMethod::Btree };
         let collation = |(at, ty)| partitioning.collation(at).map_or_else(|| collation_of(ty), |own| own.oid);
         rows.push([
             oid(t.id.oid()),
@@ -100,7 +102,7 @@ pub(super) fn pg_partitioned_table(ctx: Context<'_>, table: &VirtualTable) -> Ro
             int(partitioning.keys.len()),
             oid(default),
             vector(DataType::Int2, partitioning.keys.iter().map(number)),
-            vector(DataType::Oid, types.iter().map(|ty| i64::from(opclass_of(AccessMethod::Btree, ty)))),
+            vector(DataType::Oid, types.iter().map(|ty| i64::from(opclass_of(method, ty)))),
             vector(DataType::Oid, types.iter().enumerate().map(collation).map(i64::from)),
             if texts.is_empty() { Datum::Null } else { text(texts.join(", ")) },
         ]);
