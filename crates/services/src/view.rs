@@ -29,7 +29,7 @@ use tokio::runtime::Handle;
 
 use crate::activity::SessionInfo;
 use crate::advisory::{SessionLocks, Wanted};
-use crate::audit::AuditTrail;
+use crate::audit::{AuditTrail, Class, switches_role};
 use crate::modes::read_only_violation;
 use crate::node::Services;
 use crate::notices::{Notices, severity};
@@ -294,6 +294,9 @@ impl SessionView for View {
     ) -> Result<String, SqlError> {
         if let Some(mode) = self.set_mode(name, value)? {
             return Ok(mode);
+        }
+        if switches_role(name) {
+            self.trail.note_class(Class::Role);
         }
         let mut settings = self.settings.lock();
         let procedure = settings.owner();
@@ -604,7 +607,7 @@ impl SessionView for View {
     }
 
     async fn signal(&self, session: &SessionStatus, signal: Signal) -> Result<bool, SqlError> {
-        self.trail.note_admin();
+        self.trail.note_class(Class::Admin);
         self.stay()?;
         if session.node == self.shared.cluster.local_node() {
             return Ok(self.shared.signal(session.id, signal));

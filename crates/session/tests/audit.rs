@@ -131,6 +131,26 @@ async fn statements_of_the_classes_that_are_named_are_written() {
 }
 
 #[tokio::test]
+async fn each_way_to_switch_a_role_or_to_grant_is_written() {
+    let Audited { output, mut root, world: _world } = Audited::of("role").await;
+    for (sql, count) in [
+        ("select set_config('role', 'ann', false)", 1),
+        ("reset role", 1),
+        ("select set_config('session_authorization', 'ann', false)", 1),
+        ("reset session authorization", 1),
+        ("create schema s create table u (a int primary key) grant select on u to ann", 1),
+        ("select set_config('app.tenant', 'ann', false)", 0),
+        ("reset work_mem", 0),
+    ] {
+        let out = run_block(&mut root, sql).await;
+        assert!(!out.contains("ERROR"), "{sql}: {out}");
+        let mut lines = output.take(&root, &["class"]).await;
+        lines.retain(|class| class != "transaction");
+        assert_eq!(lines.len(), count, "{sql}: {lines:?}");
+    }
+}
+
+#[tokio::test]
 async fn a_change_of_a_sequence_is_a_write() {
     let mut audited = Audited::of("write").await;
     audited.prepare("create sequence s").await;

@@ -74,6 +74,11 @@ pub fn parse_classes(list: &str) -> Option<u8> {
         .try_fold(0, |all, class| Some(all | class? as u8))
 }
 
+/// `true` for a setting whose change belongs to [`Class::Role`].
+pub(crate) fn switches_role(setting: &str) -> bool {
+    ["role", "session_authorization"].iter().any(|name| name.eq_ignore_ascii_case(setting))
+}
+
 /// A role's value of `audit_log`.
 pub fn value_of_role(role: &RoleDesc) -> &str {
     role.settings

@@ -8,7 +8,7 @@ use meridian_plan::needs::Need;
 use meridian_plan::session::SessionStatement;
 use meridian_plan::{PlannedStatement, StatementPlan};
 
-use super::Class;
+use super::{Class, switches_role};
 
 /// The class that a statement's line names, and all classes under which it is logged.
 pub(super) fn classes_of(planned: &PlannedStatement) -> Option<(Class, u8)> {
@@ -31,6 +31,8 @@ pub(super) fn classes_of(planned: &PlannedStatement) -> Option<(Class, u8)> {
         StatementPlan::Ddl(ddl) => match &**ddl {
             Ddl::CreateTableAs { .. } | Ddl::Refresh { .. } => all |= Class::Read as u8 | Class::Write as u8,
             Ddl::Truncate { .. } => all |= Class::Write as u8,
+            // The elements are not planned yet, and may include a GRANT.
+            Ddl::CreateSchema { elements, .. } if !elements.is_empty() => all |= Class::Role as u8,
             _ => {}
         },
         _ if planned.changes_cluster() => all |= Class::Admin as u8,
@@ -55,7 +57,7 @@ fn class_of(planned: &PlannedStatement) -> Option<Class> {
         StatementPlan::Explain(explain) if explain.analyze => class_of(&explain.statement),
         StatementPlan::Explain(_) => None,
         StatementPlan::Session(statement) => match &**statement {
-            S::Set { name, .. } if matches!(&**name, "role" | "session_authorization") => Some(Class::Role),
+            S::Set { name, .. } | S::Reset(Some(name)) if switches_role(name) => Some(Class::Role),
             S::LargeObjects { .. } => Some(Class::Role),
             S::SetCluster { .. } | S::Backup(_) | S::Subscription(_) | S::Job { .. } => Some(Class::Ddl),
             S::Maintenance { .. } => Some(Class::Admin),

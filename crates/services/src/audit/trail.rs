@@ -385,13 +385,14 @@ impl AuditTrail {
         Ok(())
     }
 
-    /// Makes the running statement an operator's command, as a call of `pg_terminate_backend` does.
-    pub(crate) fn note_admin(&self) {
+    /// Adds a class to the running statement, as a call of `pg_terminate_backend` or `set_config` may do.
+    pub(crate) fn note_class(&self, class: Class) {
         if !self.is_off()
             && let Some(statement) = self.state.lock().running.last_mut()
         {
-            statement.classes |= Class::Admin as u8;
-            statement.class.get_or_insert(Class::Admin);
+            statement.classes |= class as u8;
+            statement.class.get_or_insert(class);
+            self.holds_answers.fetch_or(statement.is_audited(), Ordering::Relaxed);
         }
     }
 
