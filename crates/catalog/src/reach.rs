@@ -149,16 +149,31 @@ fn notifies(body: &str) -> bool {
     let code = code_of(body, false).to_ascii_lowercase();
     let is_statement = |at: usize| {
         let (before, after) = (code[..at].trim_end(), &code[at + "notify".len()..]);
-        let is_first = before.is_empty()
-            || before.ends_with(';')
-            || matches!(words_in(before).last().as_deref(), Some("begin" | "then" | "else" | "loop"));
         let channel = after.trim_start();
         let is_word = after.starts_with(char::is_whitespace)
             && !matches!(words_in(channel).next().as_deref(), Some("" | "end" | "else" | "when"));
-        is_first && (is_word || channel.starts_with('"'))
+        precedes_statement(before) && (is_word || channel.starts_with('"'))
     };
     has("pg_notify")
         || (has("notify") && (has("execute") || code.match_indices("notify").any(|(at, _)| is_statement(at))))
+}
+
+/// `true` if a body has SET or RESET as a statement, also in a string beside EXECUTE.
+fn changes_settings(body: &str) -> bool {
+    let is_dynamic = words_in(&code_of(body, false)).any(|word| word == "execute");
+    let code = code_of(body, is_dynamic).to_ascii_lowercase();
+    code.match_indices("set").any(|(at, word)| {
+        let (before, after) = (&code[..at], &code[at + word.len()..]);
+        let before = before.strip_suffix("re").unwrap_or(before).trim_end();
+        after.starts_with(|c: char| c.is_whitespace() || c == '"')
+            && (precedes_statement(before) || is_dynamic && before.ends_with(['\'', '$']))
+    })
+}
+
+/// `true` if a statement may follow this code, which ends in no space.
+fn precedes_statement(code: &str) -> bool {
+    let last = code.rsplit(|c: char| !c.is_alphanumeric() && c != '_').next();
+    code.is_empty() || code.ends_with(';') || matches!(last, Some("begin" | "then" | "else" | "loop"))
 }
 
 /// The words of a body's code, and those of its strings if it may run them.
@@ -294,6 +309,7 @@ impl CatalogSnapshot {
             reach.has_writes |=
                 routine.volatility == RoutineVolatility::Volatile && has_writes(&routine.body);
             reach.notifies |= notifies(&routine.body);
+            reach.shares_session_state |= changes_settings(&routine.body);
             self.note_names(&routine.body, &mut reach, &mut open);
         }
         reach
@@ -302,7 +318,21 @@ impl CatalogSnapshot {
 
 #[cfg(test)]
 mod tests {
-    use super::{has_writes, notifies};
+    use super::{changes_settings, has_writes, notifies};
+
+    #[test]
+    fn only_statements_change_settings() {
+        for body in ["update t set a = 1", "select 1 offset 2; select 'set a'", "begin settle := 1; end"] {
+            assert!(!changes_settings(body), "{body}");
+        }
+        for body in [
+            "SET a.b = 1",
+            "begin if x then reset all; end if; end",
+            "begin execute format('set local a.b = %L', $1); end",
+        ] {
+            assert!(changes_settings(body), "{body}");
+        }
+    }
 
     #[test]
     fn a_column_or_a_variable_does_not_notify() {
