@@ -28,6 +28,25 @@ pub enum Stride {
 impl Plan {
     /// `true` if asking for a row may have effects.
     pub fn has_effects(&self) -> bool {
+        let is_plain = |op: &Operator| {
+            let condition = match op {
+                Operator::Scan(scan) => &scan.filter,
+                Operator::VirtualScan { filter, .. } => filter,
+                Operator::IndexJoin(join) => &join.filter,
+                Operator::LookupJoin(join) => &join.on,
+                Operator::HashJoin(join) => &join.on,
+                Operator::MergeJoin(join) => &join.on,
+                Operator::NestedLoopJoin(join) => &join.on,
+                Operator::Apply(apply) => &apply.on,
+                _ => return true,
+            };
+            !condition.as_ref().is_some_and(Expr::has_effects)
+        };
+        self.paces_effects() || !crate::writes::all(self, &is_plain)
+    }
+
+    /// `true` if an operator with effects takes its input at their pace. The conditions of scans and joins do not.
+    pub fn paces_effects(&self) -> bool {
         !crate::writes::all(self, &|op| !match op {
             Operator::Filter { condition, .. } => condition.has_effects(),
             Operator::Project { exprs, .. } => exprs.iter().any(Expr::has_effects),

@@ -45,7 +45,7 @@ pub(super) fn input_of_calls<'a, 'e>(
 /// The rows of a plan in batches of one.
 pub(crate) fn single_rows<'a>(ctx: Ctx<'a>, plan: &'a Plan) -> Result<BoxOperator<'a>> {
     let mut input = build(ctx, plan)?;
-    if !ctx.stmt.planned.is_read_only && !plan.has_effects() {
+    if !ctx.stmt.planned.is_read_only && !plan.paces_effects() {
         input = before_writes(ctx, input);
     }
     Ok(Box::new(SingleRows { input, rest: Pieces::default() }))
