@@ -154,6 +154,11 @@ impl Cursors {
         self.handed.contains_key(name)
     }
 
+    /// The size of the rows that their queries have given.
+    pub(super) fn bytes(&self) -> usize {
+        self.open.values().map(|open| open.read.bytes).sum()
+    }
+
     /// `true` if there is none, here or among the session's portals.
     pub(crate) fn is_empty(&self) -> bool {
         self.open.is_empty() && self.handed.is_empty()
@@ -350,7 +355,7 @@ impl<'h, 'b> Run<'h, 'b> {
         };
         let rest = self.rest.take();
         let (bytes, postponed) = (bytes_of(&rows.rows), rows.postponed.take().map(|postponed| *postponed));
-        let others: usize = self.cursors(|cursors| cursors.open.values().map(|open| open.read.bytes).sum());
+        let others = self.cursors(|cursors| cursors.bytes());
         self.host.statement().memory.check(others + bytes)?;
         let memory = self.host.statement().memory.node().holding();
         memory.set(bytes);
@@ -386,7 +391,7 @@ impl<'h, 'b> Run<'h, 'b> {
             let Some(batch) = batch else { break };
             let added = self.cursors(|cursors| {
                 let count = Arc::make_mut(&mut cursors.open.get_mut(&name)?.read).add(&batch);
-                Some((count, cursors.open.values().map(|open| open.read.bytes).sum::<usize>()))
+                Some((count, cursors.bytes()))
             });
             let Some((count, bytes)) = added else { break };
             self.host.statement().memory.check(bytes)?;

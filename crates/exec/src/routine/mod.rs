@@ -36,6 +36,7 @@ mod stack;
 mod steps;
 mod tablefunc;
 mod trigger;
+mod untested;
 mod variables;
 mod within;
 
@@ -84,6 +85,8 @@ pub struct Outcome {
     pub rest: Option<Box<Rest>>,
     /// For the query of a cursor, if its rows have keys.
     pub scan: Option<Arc<crate::CursorScan>>,
+    /// The rows were too many to wait for the query's postponed conditions, and have passed them.
+    pub is_tested: bool,
 }
 
 /// Which rows of a statement a routine needs. A statement that writes always runs to its end.

@@ -18,6 +18,7 @@ use meridian_tuning::tunable;
 
 use super::Host;
 use super::in_place::Assignment;
+use super::postponed::Postponed;
 use super::steps::Run;
 use super::variables::{Fields, Layout};
 use crate::point::CompiledPoint;
@@ -146,6 +147,8 @@ pub struct Query {
     /// EXECUTE has computed its text.
     pub is_dynamic: bool,
     pub(super) fields: Fields,
+    /// What was taken out of its plan.
+    pub(super) postponed: Option<Box<Postponed>>,
     /// Holds its [`Point`] and its [`Custom`] plans.
     kept: Kept,
     read: PlanInputs,
@@ -175,6 +178,7 @@ impl Query {
             fields: fields_of(&planned),
             planned: Arc::new(planned),
             is_dynamic: false,
+            postponed: None,
             kept: Kept::default(),
             read,
             has_read_clock: false,
@@ -183,8 +187,9 @@ impl Query {
     }
 
     /// The same statement under another plan.
-    pub(super) fn with_plan(&self, planned: PlannedStatement) -> Query {
-        Query { is_dynamic: self.is_dynamic, ..Query::new(&self.text, planned, self.read) }
+    pub(super) fn with_plan(&self, planned: PlannedStatement, postponed: Postponed) -> Query {
+        let postponed = Some(Box::new(postponed));
+        Query { is_dynamic: self.is_dynamic, postponed, ..Query::new(&self.text, planned, self.read) }
     }
 
     fn is_reusable(&self) -> bool {

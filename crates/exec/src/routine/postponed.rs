@@ -20,9 +20,11 @@ use crate::eval::Row;
 #[derive(Clone, Debug)]
 pub struct Postponed {
     /// A row has to pass these first. Their inputs are among those of the first column.
-    conditions: Arc<[Expr]>,
+    pub(super) conditions: Arc<[Expr]>,
     /// Each with its column.
-    exprs: Arc<[(usize, Expr)]>,
+    pub(super) exprs: Arc<[(usize, Expr)]>,
+    /// The volatile `exprs` still wait if the conditions [can't](super::untested).
+    pub(super) calls_wait_alone: bool,
     /// The copies of a cursor in savepoints share the rows. Only the first `count` belong to this copy.
     computed: Arc<Mutex<Computed>>,
     pub(super) count: usize,
@@ -41,9 +43,17 @@ struct Computed {
 }
 
 impl Postponed {
-    pub(super) fn new(conditions: Vec<Expr>, exprs: Vec<(usize, Expr)>) -> Self {
+    pub(super) fn new(conditions: Vec<Expr>, exprs: Vec<(usize, Expr)>, calls_wait_alone: bool) -> Self {
         let (conditions, exprs) = (conditions.into(), exprs.into());
-        Postponed { conditions, exprs, computed: Arc::default(), count: 0, tested: 0, bytes: 0 }
+        Postponed {
+            conditions,
+            exprs,
+            calls_wait_alone,
+            computed: Arc::default(),
+            count: 0,
+            tested: 0,
+            bytes: 0,
+        }
     }
 
     /// `true` if it may reject some of the query's rows.

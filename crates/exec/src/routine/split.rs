@@ -14,9 +14,6 @@ use super::Wanted;
 use super::postponed::Postponed;
 use crate::later_formats::is_set_config;
 
-/// Conditions wait only if the planner expects so many rows before them at most. A routine holds them all in memory.
-const UNTESTED_ROWS_MAX: f64 = 50_000.0;
-
 impl Postponed {
     /// Takes the calls with effects out of a query, with all that has to follow them. `None` if it has none, or they can't
     /// wait.
@@ -38,17 +35,24 @@ impl Postponed {
         let (shown, all_wait) = (shown_columns(planned), exprs.iter().all(can_wait));
         // A cursor that locks its rows counts those that it skips before it makes any call.
         let locks = planned.cursors.keys.as_ref().is_some_and(|keys| keys.are_locked);
-        let mut conditions = late_conditions(plan)
+        let with_has_effects = planned.ctes.iter().any(Plan::has_effects);
+        let source: &Plan = if let Operator::Project { input, .. } = &plan.op { input } else { plan };
+        let mut conditions = late_conditions(source)
+            .filter(|_| !with_has_effects)
             .filter(|late| only_selects && !locks && shown > 0 && all_wait && late.iter().all(can_wait))
-            .map_or_else(Vec::new, <[Expr]>::to_vec);
+            .unwrap_or_default();
         let has_conditions = !conditions.is_empty();
         // The effects that stay in the query have happened for all rows when the first one is fetched.
-        let follows_effects = !has_conditions && input.has_effects();
+        let follows_effects = !has_conditions && (input.has_effects() || with_has_effects);
         let stays = |e: &Expr| !e.is_volatile() && is_computed(e) && (follows_effects || !can_wait(e));
+        let (has_effects, sets) =
+            (exprs.iter().any(Expr::has_effects), exprs.iter().any(|e| may_set(e, catalog)));
+        let misses_setting_early = sets && exprs.iter().any(|e| !e.is_volatile() && is_computed(e));
+        let calls_wait_alone = wanted == Wanted::AsFetched && has_effects && !misses_setting_early;
         if !has_conditions {
             let is_exact = all_wait && !follows_effects;
-            let misses_setting = exprs.iter().any(stays) && exprs.iter().any(|e| may_set(e, catalog));
-            if !exprs.iter().any(Expr::has_effects)
+            let misses_setting = sets && exprs.iter().any(stays);
+            if !has_effects
                 || exprs.iter().any(is_tied)
                 || misses_setting
                 || !is_exact && wanted != Wanted::AsFetched
@@ -74,7 +78,27 @@ impl Postponed {
                 std::mem::take(&mut inputs)
             })
         });
-        Some((rest, Postponed::new(conditions, taken)))
+        Some((rest, Postponed::new(conditions, taken, calls_wait_alone)))
+    }
+
+    /// For rows that are too many to wait for their conditions: what is done as they are read, and what still waits.
+    pub(super) fn in_two_steps(&self) -> (Postponed, Option<Postponed>) {
+        let (mut first, mut later) = (self.exprs.to_vec(), Vec::new());
+        if self.calls_wait_alone {
+            for (at, e) in &mut first {
+                let mut inputs = Vec::new();
+                if e.is_volatile() {
+                    take_inputs(e, &[], &mut inputs);
+                } else {
+                    // The plan has a row of inputs in this column, so the finished value is passed on in one.
+                    let field = Expr::column(0, e.ty());
+                    inputs.push(std::mem::replace(e, field));
+                }
+                later.push((*at, std::mem::replace(e, Expr::Row(inputs))));
+            }
+        }
+        let later = self.calls_wait_alone.then(|| Postponed::new(Vec::new(), later, false));
+        (Postponed::new(self.conditions.to_vec(), first, false), later)
     }
 }
 
@@ -125,22 +149,23 @@ fn select_list(plan: &Plan) -> Option<(&Plan, &[Expr])> {
     }
 }
 
-/// The conditions just below the select list, from the first with effects on. A LIMIT needs them to count its rows.
-fn late_conditions(plan: &Plan) -> Option<&[Expr]> {
-    let source: &Plan = match &plan.op {
-        Operator::Project { input, .. } => input,
-        _ => plan,
-    };
-    let (condition, rows) = match &source.op {
-        Operator::Filter { input, condition } if !input.has_effects() => (condition, input.rows),
-        Operator::Scan(scan) if scan.limit.is_none() && !scan.for_update => {
-            (scan.filter.as_ref()?, scan.read)
+/// The conditions of the filters at the top of a plan, from the first with effects on. Those below a LIMIT are needed to
+/// count its rows.
+///
+/// They keep their order behind all others, so none sees a row that a policy or a security barrier before it rejects.
+fn late_conditions(source: &Plan) -> Option<Vec<Expr>> {
+    let condition = match &source.op {
+        Operator::Filter { input, condition } if input.has_effects() => {
+            let mut late = late_conditions(input)?;
+            late.extend_from_slice(condition.conjuncts());
+            return Some(late);
         }
+        Operator::Filter { condition, .. } => condition,
+        Operator::Scan(scan) if scan.limit.is_none() && !scan.for_update => scan.filter.as_ref()?,
         _ => return None,
     };
     let parts = condition.conjuncts();
-    let first = parts.iter().position(Expr::has_effects)?;
-    (rows <= UNTESTED_ROWS_MAX).then_some(&parts[first..])
+    Some(parts[parts.iter().position(Expr::has_effects)?..].to_vec())
 }
 
 /// Removes the `count` [`late_conditions`] of a plan, and gives it a select list if it has none.
@@ -149,18 +174,28 @@ fn drop_conditions(plan: &mut Plan, count: usize) {
         let exprs = plan.types.iter().enumerate().map(|(at, ty)| Expr::column(at, ty.clone())).collect();
         plan.op = Operator::Project { input: Box::new(plan.clone()), exprs };
     }
+    if let Operator::Project { input, .. } = &mut plan.op {
+        drop_last(input, count);
+    }
+}
+
+/// Removes the last `count` conditions of the filters at the top of a plan.
+fn drop_last(source: &mut Plan, count: usize) {
     let earlier = |condition: &Expr| {
         let parts = condition.conjuncts();
-        match &parts[..parts.len() - count] {
+        match &parts[..parts.len().saturating_sub(count)] {
             [] => None,
             [only] => Some(only.clone()),
             several => Some(Expr::And(several.to_vec())),
         }
     };
-    let Operator::Project { input, .. } = &mut plan.op else { return };
-    match &mut input.op {
-        Operator::Filter { condition, .. } => {
-            *condition = earlier(condition).unwrap_or_else(|| Expr::bool(true))
+    match &mut source.op {
+        Operator::Filter { input, condition } => {
+            let own = condition.conjuncts().len();
+            if count > own {
+                drop_last(input, count - own);
+            }
+            *condition = earlier(condition).unwrap_or_else(|| Expr::bool(true));
         }
         Operator::Scan(scan) => scan.filter = scan.filter.as_ref().and_then(earlier),
         _ => {}

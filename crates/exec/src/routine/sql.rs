@@ -112,14 +112,17 @@ impl<'h, 'b> Run<'h, 'b> {
         let custom = self.custom_plan(query, &params)?;
         let query = custom.as_ref().map_or(query, |custom| &custom.query);
         let split = Postponed::split(&query.planned, &params, &self.host.statement().catalog, wanted);
-        let (opening, postponed) =
-            split.map(|(rest, calls)| (Box::new(query.with_plan(rest)), Box::new(calls))).unzip();
+        let opening = split.map(|(rest, calls)| Box::new(query.with_plan(rest, calls)));
         let query = opening.as_deref().unwrap_or(query);
         // It may change settings, also by a function.
         self.is_stale = true;
-        let Outcome { rows, affected, prepared, rest, scan } =
+        let Outcome { rows, affected, prepared, rest, scan, is_tested } =
             self.host.run(query, params, wanted).await.map_err(|e| in_statement(e, &query.text))?;
         self.rest = rest;
+        let postponed = match &query.postponed {
+            Some(postponed) if is_tested => postponed.in_two_steps().1.map(Box::new),
+            postponed => postponed.clone(),
+        };
         let (fields, planned) = match prepared {
             Some(planned) => (super::plans::fields_of(&planned), planned),
             None => (query.fields.clone(), query.planned.clone()),

@@ -21,6 +21,9 @@ use crate::kv_error::sql_error;
 use crate::run::Execution;
 use crate::sight::StatementSight;
 
+/// What a held row is charged besides its values.
+pub(super) const ROW_BYTES: usize = 48;
+
 /// The host of a function that a statement calls.
 pub(crate) struct Within<'s> {
     /// The function's own context. `outer` serves until the function needs another role, catalog or depth.
@@ -102,6 +105,11 @@ pub async fn run_statement(statement: Arc<Statement>, query: &Query, wanted: Wan
         };
         let mut memory = statement.memory.reservation();
         let mut execution = Execution::start_for(statement.clone(), enough);
+        if let Some(postponed) = query.postponed.as_deref().filter(|postponed| postponed.has_conditions()) {
+            Box::pin(super::untested::read(&statement, &mut execution, postponed, &mut outcome)).await?;
+            outcome.scan.iter().for_each(|scan| scan.note_read(&statement));
+            return Ok(outcome);
+        }
         while outcome.rows.len() < enough
             && let Some(batch) = execution.next().await?
         {
@@ -114,7 +122,7 @@ pub async fn run_statement(statement: Arc<Statement>, query: &Query, wanted: Wan
                 outcome.scan.iter().for_each(|scan| scan.note_read(&statement));
                 return Ok(outcome);
             }
-            memory.grow(batch.heap_size() + batch.len() * 48)?;
+            memory.grow(batch.heap_size() + batch.len() * ROW_BYTES)?;
             outcome.rows.extend((0..batch.len().min(enough)).map(|row| batch.row(row)));
         }
         outcome.affected = execution.affected();
