@@ -121,7 +121,7 @@ pub fn with_element(
         let dimension =
             |s: &i64| Ok(Dimension { len: 1, lower: i32::try_from(*s).map_err(|_| too_large())? });
         let dimensions = subscripts.iter().map(dimension).collect::<Result<_>>()?;
-        return Ok(ArrayValue::with_dimensions(element.clone(), dimensions, vec![value]));
+        return ArrayValue::with_dimensions(element.clone(), dimensions, vec![value]).checked();
     };
     let dimensions = array.dimensions();
     if dimensions.len() != subscripts.len() {
@@ -167,7 +167,7 @@ fn stretched(array: &ArrayValue, dimension: &Dimension, wanted: (i64, i64)) -> R
 fn one_dimension(element: &DataType, elements: Vec<Datum>, first: i64) -> Result<ArrayValue> {
     let lower = i32::try_from(first).map_err(|_| too_large())?;
     let dimension = Dimension { len: elements.len() as i32, lower };
-    Ok(ArrayValue::with_dimensions(element.clone(), vec![dimension], elements))
+    ArrayValue::with_dimensions(element.clone(), vec![dimension], elements).checked()
 }
 
 /// The type of an array's elements, which the last argument has as that of an empty array.
@@ -222,7 +222,7 @@ fn with_slice(
                 .push(Dimension { len: len as i32, lower: i32::try_from(*lower).map_err(|_| too_large())? });
         }
         let elements = source.elements().get(..count as usize).ok_or_else(too_small)?.to_vec();
-        return Ok(ArrayValue::with_dimensions(element.clone(), dimensions, elements));
+        return ArrayValue::with_dimensions(element.clone(), dimensions, elements).checked();
     };
     let dimensions = array.dimensions();
     if dimensions.len() < bounds.len() {
