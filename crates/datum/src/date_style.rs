@@ -43,7 +43,7 @@ impl DateStyle {
     pub fn parse(text: &str, current: DateStyle) -> Option<DateStyle> {
         let (mut format, mut order) = (None, None);
         for word in text.split(',') {
-            let word = word.trim().to_ascii_lowercase();
+            let word = word.trim().trim_matches('"').to_ascii_lowercase();
             let (new_format, new_order) = match word.as_str() {
                 "iso" => (Some(DateFormat::Iso), None),
                 "sql" => (Some(DateFormat::Sql), None),
@@ -104,6 +104,7 @@ mod tests {
             ("dmy", "SQL", Some("SQL, DMY")),
             ("Postgres, MDY", "ISO", Some("Postgres, MDY")),
             ("european,sql", "ISO", Some("SQL, DMY")),
+            ("\"SQL\", \"DMY\"", "ISO", Some("SQL, DMY")),
             ("German", "ISO", Some("German, DMY")),
             ("german, ymd", "ISO", Some("German, YMD")),
             ("US", "ISO, DMY", Some("ISO, MDY")),
