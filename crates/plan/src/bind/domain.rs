@@ -6,12 +6,12 @@
 use std::sync::Arc;
 
 use meridian_catalog::{DomainCheck, Object, ObjectId};
-use meridian_datum::{CastContext, DataType, Field, Result, SqlError, UserType};
+use meridian_datum::{CastContext, DataType, Datum, Field, Result, SqlError, TimeType, UserType, parse_text};
 use sqlparser::ast;
 
 use super::expr::{Clause, Cx};
 use super::scope::{FromScope, Scope, ScopeColumn, ScopeTable};
-use super::{Binder, Resolver};
+use super::{At, Binder, Resolver};
 use crate::expr::{DomainRules, Expr};
 use crate::lower::Lowerer;
 
@@ -35,6 +35,12 @@ pub(super) fn type_of_empty(array: &ast::Array, to: &DataType) -> Option<DataTyp
     (array.elem.is_empty() && is_flat).then_some(base)
 }
 
+/// `true` for an array of a domain such as `interval hour`, whose fields tell what a bare number in a literal counts.
+/// The fields of a plain `interval hour[]` apply only after its elements are read.
+fn has_elements_with_units(ty: &DataType) -> bool {
+    matches!(ty, DataType::Array(element) if matches!(element.base(), DataType::Rounded(TimeType::IntervalOf(_), _)))
+}
+
 impl Binder<'_> {
     /// A value of a domain, or of an array over one.
     pub(super) fn make_domain(
@@ -47,6 +53,14 @@ impl Binder<'_> {
         let base = to.base();
         self.params.note_domain(&expr, &base);
         let context = super::types::fitting_context(&expr, &base, context);
+        let expr = match expr {
+            Expr::Const(Datum::Text(text), DataType::Unknown) if has_elements_with_units(to) => {
+                let settings = self.resolver.printers_settings(&base);
+                let value = parse_text(settings.as_ref().unwrap_or(self.ctx.eval), &text, &base).at(at)?;
+                Expr::Const(value, base.without_modifier())
+            }
+            other => other,
+        };
         let input = match array_beneath(to) {
             Some(array) => self.make_domain(expr, &array, context, at)?,
             None => self.coerce(expr, &base, context, at)?,
