@@ -12,6 +12,7 @@ use crate::error::{Result, SqlError};
 use crate::func::access::text;
 use crate::func::registry::Ty::{Bool, Char, Name, Text};
 use crate::func::registry::{FunctionDef, Ty, def};
+use crate::regex::Alphabet;
 use crate::state::SqlState;
 
 shortcut! {
@@ -57,6 +58,16 @@ pub(super) const OPERATORS: &[FunctionDef] = &[
 pub(crate) struct LikePattern {
     shape: Shape,
     insensitive: bool,
+    alphabet: Alphabet,
+}
+
+/// The lower case that ILIKE compares. ICU's has the final sigma at the end of a word.
+fn lowered(text: &str, alphabet: Alphabet) -> String {
+    if alphabet == Alphabet::Icu && text.contains('Σ') {
+        // The dotted capital I stays one character, as in texts without a sigma.
+        return text.replace('İ', "i").to_lowercase();
+    }
+    to_lower(text)
 }
 
 enum Shape {
@@ -87,9 +98,10 @@ impl LikePattern {
 
     /// Compiles a pattern with `\` as its escape. It fails only for a lone escape at the end.
     pub(crate) fn compile(pattern: &str, insensitive: bool) -> Result<LikePattern> {
+        let (alphabet, pattern) = if insensitive { Alphabet::of(pattern) } else { (Alphabet::Libc, pattern) };
         let folded;
         let pattern = if insensitive {
-            folded = to_lower(pattern);
+            folded = lowered(pattern, alphabet);
             &folded
         } else {
             pattern
@@ -110,12 +122,16 @@ impl LikePattern {
                 c => Part::Char(c),
             });
         }
-        Ok(LikePattern { shape: Shape::of(parts), insensitive })
+        Ok(LikePattern { shape: Shape::of(parts), insensitive, alphabet })
     }
 
     /// Whether a string matches as a whole.
     pub(crate) fn matches(&self, s: &str) -> bool {
-        if self.insensitive { self.matches_folded(&to_lower(s)) } else { self.matches_folded(s) }
+        if self.insensitive {
+            self.matches_folded(&lowered(s, self.alphabet))
+        } else {
+            self.matches_folded(s)
+        }
     }
 
     /// [`LikePattern::matches`] for each row. One search through all rows finds those that have the longest inner piece.

@@ -181,6 +181,15 @@ fn texts_have_the_trigrams_of_patterns_that_match() {
     assert!(left_out > 1000, "{left_out} are spared");
 }
 
+#[test]
+fn trigrams_find_capitals_whose_lower_case_is_another_letter() {
+    let class = Class::named(Method::Gin, "gin_trgm_ops", &DataType::Text).unwrap();
+    for (text, pattern) in [("KIRMIZI", "kırmızı"), ("ΟΔΟΣ", "οδος")] {
+        let search = class.search(0, "~*", &Datum::from(pattern)).unwrap();
+        assert!(search.is_met_by(&tokens(class, &Datum::from(text))), "{pattern} misses {text}");
+    }
+}
+
 /// A query with the operators of full-text search.
 fn lexemes(rng: &mut SeededRng, depth: u32) -> String {
     let inner = |rng: &mut SeededRng| lexemes(rng, depth + 1);

@@ -1,7 +1,7 @@
 //! `gin_trgm_ops` of the extension `pg_trgm`: a token for each group of three letters of a text.
 
 use super::{Class, Method, Search, Tokens};
-use crate::characters::{is_alphanumeric, to_lower};
+use crate::characters::{is_alphanumeric, lower, to_lower, upper};
 use crate::datum::Datum;
 use crate::error::Result;
 use crate::func::{trigram, trigrams};
@@ -39,6 +39,11 @@ fn tokens(value: &Datum, out: &mut Tokens) {
     trigrams(expect_text(value)).iter().for_each(|trigram| out.push(trigram));
 }
 
+/// `false` for a letter such as the dotless i or the final sigma. It matches its capital, whose token has another letter.
+fn has_one_token(c: char) -> bool {
+    lower(upper(c)) == lower(c)
+}
+
 /// A pattern of LIKE that matches at least the texts that a regular expression does. It has the literal characters
 /// before the first group, bracket or escape, and none if there are alternatives.
 fn like_of(regex: &str) -> String {
@@ -53,7 +58,7 @@ fn like_of(regex: &str) -> String {
         if matches!(c, '*' | '?' | '{' | '(') {
             like.pop();
         }
-        like.push(if is_alphanumeric(c) { c } else { '%' });
+        like.push(if is_alphanumeric(c) && has_one_token(c) { c } else { '%' });
         if matches!(c, '{' | '(' | '[' | '\\') {
             break;
         }
@@ -68,7 +73,8 @@ fn search(operator: &str, pattern: &Datum) -> Result<Search> {
     } else {
         expect_text(pattern).to_owned()
     };
-    let pattern = to_lower(&pattern);
+    let (alphabet, pattern) = Alphabet::of(&pattern);
+    let pattern = to_lower(pattern);
     let mut chars = pattern.chars();
     let mut found: Vec<Search> = Vec::new();
     let mut end_of_word = |word: &[char]| {
@@ -79,12 +85,13 @@ fn search(operator: &str, pattern: &Datum) -> Result<Search> {
     // A word's letters so far. It begins with two blanks where nothing can stand before them.
     let mut word = vec![' ', ' '];
     while let Some(c) = chars.next() {
-        if matches!(c, '%' | '_') {
+        let letter = if c == '\\' { chars.next().unwrap_or(c) } else { c };
+        // ICU gives a capital sigma either lower case, whereas tokens have only one of them.
+        if matches!(c, '%' | '_') || alphabet == Alphabet::Icu && matches!(letter, 'σ' | 'ς') {
             end_of_word(&word);
             word.clear();
             continue;
         }
-        let letter = if c == '\\' { chars.next().unwrap_or(c) } else { c };
         if is_alphanumeric(letter) {
             word.push(letter);
         } else {

@@ -2,7 +2,8 @@
 //!
 //! Under `"C"`, only the letters of ASCII have them. Release 0.3 had Unicode's there, and its indexes, checks,
 //! generated columns and partitions rely on those. So a definition has ASCII's only below the mark [`ASCII_CASES`],
-//! which new definitions get if it changes their meaning. The same holds for ICU's classes in regular expressions.
+//! which new definitions get if it changes their meaning. The same holds for ICU's classes in regular expressions,
+//! and for its final sigma in ILIKE.
 
 use std::sync::Arc;
 
@@ -11,6 +12,7 @@ use meridian_datum::collation::{ASCII, ASCII_PATTERN, ICU_PATTERN, LOWER, LOWER_
 use meridian_datum::{
     DataType, Datum, FunctionDef, ResolvedFunction, Result, lookup_function, lookup_operator,
 };
+use meridian_types::Gate;
 use sqlparser::ast;
 
 use super::calls::search_of;
@@ -61,6 +63,13 @@ fn is_plain(name: &str, pattern: &Datum) -> bool {
     (text.is_ascii() || heeds_case) && !has_escape && !text.contains("[:")
 }
 
+fn has_sigma(pattern: &Datum) -> bool {
+    match pattern {
+        Datum::Array(patterns) => patterns.elements().iter().any(has_sigma),
+        _ => pattern.expect_str().is_some_and(|text| text.contains(['Σ', 'σ', 'ς'])),
+    }
+}
+
 fn rules_argument(cases: &'static str) -> Expr {
     Expr::Const(Datum::text(cases), DataType::Text)
 }
@@ -103,6 +112,22 @@ impl Binder<'_> {
         named.is_some_and(|(_, locale)| matches!(locale.ctype.as_str(), "C" | "POSIX"))
     }
 
+    fn is_icu(&self, derived: Derived) -> bool {
+        derived.oid().is_some_and(|oid| self.collation_rules(oid).is_ok_and(|rules| rules.is_icu))
+    }
+
+    /// Gives patterns of ILIKE the final sigma of an ICU collation. Nodes of version 5 would take the mark for text.
+    fn heed_final_sigma(&self, patterns: &mut Expr, ty: DataType, derived: Derived) {
+        if self.is_icu(derived)
+            && patterns.ty().same_type(&ty)
+            && patterns.as_const().is_none_or(has_sigma)
+            && self.ctx.snapshot.has(Gate::Sql6)
+            && self.may_use_ascii()
+        {
+            *patterns = collated::call(&ICU_PATTERN, vec![patterns.clone()], ty);
+        }
+    }
+
     /// Gives the regular expression among a call's arguments the cases and classes of a collation.
     pub(in crate::bind) fn collate_pattern(&self, name: &str, args: &mut [Expr], derived: Derived) {
         if let Some(pattern) = args.get_mut(1).filter(|pattern| pattern.ty().is_string()) {
@@ -115,8 +140,7 @@ impl Binder<'_> {
         if !is_regular(name) || patterns.as_const().is_some_and(|pattern| is_plain(name, pattern)) {
             return;
         }
-        let is_icu =
-            derived.oid().is_some_and(|oid| self.collation_rules(oid).is_ok_and(|rules| rules.is_icu));
+        let is_icu = self.is_icu(derived);
         if (is_icu || is_default_c || self.is_c(derived)) && self.may_use_ascii() {
             let marked = if is_icu { &ICU_PATTERN } else { &ASCII_PATTERN };
             *patterns = collated::call(marked, vec![patterns.clone()], ty);
@@ -181,11 +205,14 @@ impl Binder<'_> {
     pub(super) fn ilike(
         &mut self,
         function: ResolvedFunction,
-        args: Vec<Expr>,
+        mut args: Vec<Expr>,
         derived: Derived,
     ) -> Result<Expr> {
         self.check_search(function.def.name, derived)?;
-        let Some(cases) = self.cases_of_ilike(derived)? else { return Ok(self.folded(function, args)) };
+        let Some(cases) = self.cases_of_ilike(derived)? else {
+            self.heed_final_sigma(&mut args[1], DataType::Text, derived);
+            return Ok(self.folded(function, args));
+        };
         let lowered = args.iter().map(|a| self.cased_by(&LOWER, a, cases)).collect();
         let like = self.folded(like_of(&function)?, lowered);
         let is_implied = implies_unicode(&function, cases, [&args[0], &args[1]]);
@@ -201,7 +228,10 @@ impl Binder<'_> {
             self.choose_alphabet(function.def.name, array, texts, derived);
             return Ok(e);
         }
-        let Some(cases) = self.cases_of_ilike(derived)? else { return Ok(e) };
+        let Some(cases) = self.cases_of_ilike(derived)? else {
+            self.heed_final_sigma(array, texts, derived);
+            return Ok(e);
+        };
         let like = Expr::AnyAll {
             all: *all,
             function: Arc::new(like_of(function)?),
