@@ -44,12 +44,16 @@ def url(port: int) -> str:
 
 def output_of(command: Sequence[str | Path], variables: Mapping[str, str]) -> tuple[bool, str]:
     """Whether it has passed, and what it has printed."""
-    try:
-        done = subprocess.run(command, env={**os.environ, **variables}, timeout=RUN_SECONDS,
-                              stdout=subprocess.PIPE, stderr=subprocess.STDOUT)
-    except subprocess.TimeoutExpired:
-        return False, f"it has not ended within {RUN_SECONDS} s"
-    return done.returncode == 0, done.stdout.decode(errors="replace")
+    environment = {**os.environ, **variables}
+    with subprocess.Popen(command, env=environment, stdout=subprocess.PIPE, stderr=subprocess.STDOUT) as runner:
+        try:
+            output = runner.communicate(timeout=RUN_SECONDS)[0]
+        except subprocess.TimeoutExpired:
+            return False, f"it has not ended within {RUN_SECONDS} s"
+        finally:
+            # A generator that is killed leaves its PostgreSQL on the port that the next one needs.
+            runner.terminate()
+    return runner.returncode == 0, output.decode(errors="replace")
 
 
 @dataclass

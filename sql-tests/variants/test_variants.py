@@ -1,5 +1,7 @@
 """The parts of the runner that need no server, and the recorded lists."""
 
+import multiprocessing
+import os
 import tempfile
 import unittest
 from collections import Counter
@@ -14,6 +16,7 @@ import sqltext
 import stage
 import subjects
 from deal import FORMS, Deal, is_deal
+from lanes import in_lanes
 from lists import Entry
 from rules import Rules
 from subjects import Outcome
@@ -99,8 +102,8 @@ class Judging(unittest.TestCase):
         self.assertEqual([bool(rules.why_not_judged(f"EXECUTE {name}")) for name in ("listed", "other")], [True, False])
 
     def test_the_known_list_must_be_exact(self):
-        runs, file = main.Runs(0, Path()), subjects.named("views.slt")[0]
-        runs.known = [Entry("small", "views.slt", "listed", "a cause")]
+        lane, file = main.Lane(0, Path()), subjects.named("views.slt")[0]
+        lane.known = [Entry("small", "views.slt", "listed", "a cause")]
         for items, seed, failed, judged, complaints in [
             (("small",), 1, ["listed"], {"listed"}, 0),
             (("small",), 1, ["listed", "new"], {"listed"}, 1),
@@ -111,7 +114,32 @@ class Judging(unittest.TestCase):
             (("plain",), 1, ["listed"], {"listed"}, 1),
         ]:
             outcome = Outcome(failures=dict.fromkeys(failed, "wrong"), judged=judged)
-            self.assertEqual(len(runs.judge(file, Deal(items, seed), outcome, main.Row())), complaints, (items, failed))
+            self.assertEqual(len(lane.judge(file, Deal(items, seed), outcome, main.Row())), complaints, (items, failed))
+
+
+class Lanes(unittest.TestCase):
+    def test_lanes_run_at_once_and_each_job_runs_once(self):
+        both = multiprocessing.Barrier(2, timeout=60)
+
+        def lane(name):
+            return lambda job: (both.wait(), (name, job * job))[1]
+
+        results = list(in_lanes(range(6), [lane("a"), lane("b")]))
+        self.assertEqual(sorted((job, square) for job, (_, square) in results), [(n, n * n) for n in range(6)])
+        self.assertEqual(Counter(name for _, (name, _) in results), {"a": 3, "b": 3})
+
+    def test_a_lane_that_dies_fails_the_run(self):
+        with self.assertRaises(ChildProcessError):
+            list(in_lanes([1], [lambda _: os._exit(0)]))
+
+    def test_a_variant_fails_only_if_it_has_changed_nothing_in_any_lane(self):
+        for counts, has_failed in [((0, 0), True), ((1, 0), False)]:
+            totals = main.Totals()
+            for count in counts:
+                totals.add("aged", main.Result(main.Row(changes=Counter(aged=count)), ""))
+            with mock.patch("builtins.print"):
+                totals.report()
+            self.assertEqual(totals.has_failed, has_failed)
 
 
 class Ending(unittest.TestCase):
