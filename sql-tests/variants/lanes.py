@@ -3,6 +3,7 @@
 import multiprocessing
 import signal
 from collections.abc import Callable, Generator, Sequence
+from contextlib import suppress
 from multiprocessing.connection import Connection, wait
 from typing import TypeVar
 
@@ -28,8 +29,9 @@ def in_lanes(
         # The fork has copied the parent's ends, which would hide that the parent is gone.
         for parents_end in free:
             parents_end.close()
-        while True:
-            pipe.send(lane(jobs[pipe.recv()]))
+        with suppress(EOFError, BrokenPipeError):
+            while True:
+                pipe.send(lane(jobs[pipe.recv()]))
 
     processes = []
     free: list[Connection] = []
@@ -58,5 +60,8 @@ def in_lanes(
     finally:
         for process in processes:
             process.terminate()
+        # A job can swallow the signal's exception, and its lane then ends at the closed pipe.
+        for pipe in [*free, *busy]:
+            pipe.close()
         for process in processes:
             process.join()
