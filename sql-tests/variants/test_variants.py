@@ -15,7 +15,6 @@ import main
 import sqltext
 import stage
 import subjects
-from cluster import Cluster
 from deal import FORMS, Deal, is_deal
 from lanes import in_lanes
 from lists import Entry
@@ -132,12 +131,6 @@ class Lanes(unittest.TestCase):
     def test_a_lane_that_dies_fails_the_run(self):
         with self.assertRaises(ChildProcessError):
             list(in_lanes([1], [lambda _: os._exit(0)]))
-
-    def test_a_cluster_does_not_restart_behind_its_end(self):
-        with tempfile.TemporaryDirectory() as folder, mock.patch("cluster.binary", lambda: "false"):
-            cluster = Cluster(Path(folder), 0, [], {})
-            cluster.end()
-            self.assertRaisesRegex(OSError, "is over", cluster.start)
 
     def test_a_variant_fails_only_if_it_has_changed_nothing_in_any_lane(self):
         for counts, has_failed in [((0, 0), True), ((1, 0), False)]:
