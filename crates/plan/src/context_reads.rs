@@ -14,12 +14,15 @@ use crate::expr::Expr;
 use crate::logical::Rel;
 use crate::physical::SetFunction;
 
+/// Room for an abbreviation, and for a zone's name that could be one, such as `Singapore`.
+const WORD_BYTES: usize = 10;
+
 /// A set of settings, and perhaps an input that no index can record.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct ContextReads {
     bits: u16,
     /// The only abbreviation of a zone that is read, in capitals and padded with blanks. `None` if it may be any.
-    abbreviation: Option<[u8; 6]>,
+    abbreviation: Option<[u8; WORD_BYTES]>,
 }
 
 /// Stable functions and operators that neither print nor read a value in a style of the session.
@@ -189,7 +192,7 @@ impl ContextReads {
         if TimeZone::is_full_name(name) {
             return Self::NONE;
         }
-        let padded = format!("{:6}", name.to_ascii_uppercase());
+        let padded = format!("{:WORD_BYTES$}", name.to_ascii_uppercase());
         ContextReads { abbreviation: padded.as_bytes().try_into().ok(), ..Self::ABBREVIATIONS }
     }
 

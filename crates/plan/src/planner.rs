@@ -431,10 +431,14 @@ fn finish(
     Byproducts { mut effects, params, ctes }: Byproducts,
 ) -> Result<PlannedStatement> {
     // A query takes its own; these belong to the query of a COPY or of a CREATE TABLE AS.
-    let mut lowerer = Lowerer::new(ctx.snapshot);
-    lowerer.isolates_effects = effects.isolates_effects;
-    for rel in ctes {
-        planned.ctes.push(lowerer.cte(rel)?);
+    if !ctes.is_empty() {
+        let guide = Guide::of_session(ctx.eval);
+        let mut lowerer = Lowerer::guided(Estimator { snapshot: ctx.snapshot, guide: &guide });
+        lowerer.isolates_effects = effects.isolates_effects;
+        for rel in ctes {
+            planned.ctes.push(lowerer.cte(rel)?);
+        }
+        guide.depend_on_settings(ctx.eval);
     }
     planned.writes_in_with |=
         matches!(planned.plan, StatementPlan::Ddl(_)) && planned.ctes.iter().any(has_write);

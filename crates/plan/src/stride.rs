@@ -11,6 +11,7 @@ use crate::bind::{Binder, BoundQuery};
 use crate::expr::Expr;
 use crate::logical::{LogicalAction, LogicalMergeClause, LogicalModify, Rel};
 use crate::lower::Lowerer;
+use crate::optimize::{Estimator, Guide};
 use crate::physical::{Operator, Plan, SetFunction};
 
 /// How many rows the operators around calls with effects pass at a time.
@@ -216,9 +217,12 @@ impl Binder<'_> {
     pub(crate) fn plan_of_rows(&mut self, mut bound: BoundQuery) -> Result<Plan> {
         self.choose_stride(&mut bound.rel, false);
         let cols: Vec<_> = bound.columns.iter().map(|c| c.col).collect();
-        let mut lowerer = Lowerer::new(self.ctx.snapshot);
+        let guide = Guide::of_session(self.ctx.eval);
+        let mut lowerer = Lowerer::guided(Estimator { snapshot: self.ctx.snapshot, guide: &guide });
         lowerer.isolates_effects = self.effects.isolates_effects;
-        lowerer.query(bound.rel, &cols)
+        let plan = lowerer.query(bound.rel, &cols)?;
+        guide.depend_on_settings(self.ctx.eval);
+        Ok(plan)
     }
 }
 

@@ -26,6 +26,8 @@ pub(crate) struct Guide {
     pub(super) eval: Arc<EvalContext>,
     /// `None` where the guide serves more than one statement.
     notes: Option<Mutex<Notes>>,
+    /// The settings that have decided whether an index serves. `None` where the guide serves more than one session.
+    compared: Option<Mutex<ContextReads>>,
 }
 
 /// A table, and the ordinal of a column.
@@ -42,8 +44,6 @@ pub(super) struct Notes {
     pub(super) cte_rows: Vec<f64>,
     /// The ids that were given out after the binder's.
     new_cols: std::ops::Range<ColId>,
-    /// The settings that have decided whether an index serves.
-    compared: ContextReads,
 }
 
 /// For what is planned alike in every session.
@@ -56,19 +56,25 @@ impl Guide {
         eval: &EvalContext,
         next_col: ColId,
     ) -> Self {
-        let hints = hints.map(Hints::parse).unwrap_or_default();
+        Guide {
+            enabled: steering.enabled,
+            hints: hints.map(Hints::parse).unwrap_or_default(),
+            values: steering.values.to_vec(),
+            settings: steering.settings.to_vec(),
+            notes: Some(Mutex::new(Notes { new_cols: next_col..next_col, ..Notes::default() })),
+            ..Guide::of_session(eval)
+        }
+    }
+
+    /// Knows only the session's time and the settings that indexes record. For the query of COPY or of a new table.
+    pub(crate) fn of_session(eval: &EvalContext) -> Self {
         let (zone, formats) = (eval.time_zone.for_estimates().clone(), *eval.formats.for_estimates());
         let mut own = EvalContext::with_formats(zone, formats, eval.transaction_timestamp, 0);
         *own.date_style = *eval.date_style.for_estimates();
         Guide {
-            enabled: steering.enabled,
-            hints,
-            forced: Forced::default(),
-            walked: Vec::new(),
-            values: steering.values.to_vec(),
-            settings: steering.settings.to_vec(),
             eval: Arc::new(own.with_postgres_version(eval.postgres_version())),
-            notes: Some(Mutex::new(Notes { new_cols: next_col..next_col, ..Notes::default() })),
+            compared: Some(Mutex::default()),
+            ..Guide::default()
         }
     }
 
@@ -77,16 +83,20 @@ impl Guide {
         if reads.is_empty() {
             return true;
         }
-        let Some(mut notes) = self.notes().filter(|_| !reads.is_unrepeatable()) else { return false };
-        notes.compared = notes.compared.with(reads);
+        let Some(mut compared) = self.compared().filter(|_| !reads.is_unrepeatable()) else { return false };
+        *compared = compared.with(reads);
         reads.agree(&self.eval, &index.settings)
     }
 
     /// Reads the compared settings from the session's own context, so that the plan is kept only for equal ones.
     pub(crate) fn depend_on_settings(&self, eval: &EvalContext) {
-        for setting in self.notes().map(|notes| notes.compared).unwrap_or_default().settings() {
+        for setting in self.compared().map(|compared| *compared).unwrap_or_default().settings() {
             setting.get(eval);
         }
+    }
+
+    fn compared(&self) -> Option<MutexGuard<'_, ContextReads>> {
+        self.compared.as_ref()?.lock().ok()
     }
 
     pub(crate) fn into_probes(self) -> Vec<Probe> {
