@@ -154,3 +154,30 @@ fn query_strings_that_begin_at_a_unique_key_are_planned_once() {
     });
     assert!(2 * shared < own, "{shared} and {own} allocations");
 }
+
+#[test]
+fn a_stable_call_needs_no_query_unless_it_may_read_a_write() {
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
+    let mut session = runtime.block_on(async { World::new().await.session().await });
+    for sql in [
+        "create table t (k int); create sequence s",
+        "create function plain(i int) returns int language plpgsql as 'begin return i; end'",
+        "create function put(i int) returns int language plpgsql as
+         'begin if i < 0 then insert into t values (i); end if; return i; end'",
+        "create function pure(i bigint) returns bigint stable language plpgsql as 'begin return i; end'",
+        "create function seen(i bigint) returns bigint stable language plpgsql as
+         'begin if i < 0 then perform from t; end if; return i; end'",
+    ] {
+        runtime.block_on(run(&mut session, sql));
+    }
+    for value in ["pure(put(i))", "seen(plain(i))", "seen(nextval('s'))"] {
+        // A query would copy the array in each round.
+        let [few, many] = [1000, 4000].map(|rounds| {
+            let sql = format!(
+                "do $$ declare a bigint[]; begin for i in 1..{rounds} loop a := a || {value}; end loop; end $$"
+            );
+            allocation_counter::measure(|| drop(runtime.block_on(run(&mut session, &sql)))).bytes_total
+        });
+        assert!(many < few * 6, "{value}: {few} and {many} bytes");
+    }
+}

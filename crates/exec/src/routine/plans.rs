@@ -19,6 +19,7 @@ use meridian_tuning::tunable;
 use super::Host;
 use super::in_place::Assignment;
 use super::postponed::Postponed;
+use super::split::reads_tables;
 use super::steps::Run;
 use super::variables::{Fields, Layout};
 use crate::point::CompiledPoint;
@@ -125,15 +126,26 @@ fn is_stable_call(e: &Expr) -> bool {
     matches!(e, Expr::Routine { routine, .. } if routine.desc.volatility == RoutineVolatility::Stable)
 }
 
-/// `true` if a STABLE routine is called after an effect, which it must not see. Only a query hides its own writes.
-fn reads_after_effect(e: &Expr, follows_effect: bool) -> bool {
-    if is_stable_call(e) && (follows_effect || e.has_effects()) {
+/// `true` if an expression calls a routine that may write to a table.
+fn may_write(e: &Expr, catalog: &CatalogSnapshot) -> bool {
+    e.any(&mut |part| match part {
+        Expr::Routine { routine, .. } if routine.desc.volatility == RoutineVolatility::Volatile => {
+            !catalog.reach(routine.desc.head.id).only_reads()
+        }
+        _ => false,
+    })
+}
+
+/// `true` if a STABLE routine may read a table after a write, which it must not see. Only a query hides its own writes.
+/// Other expressions avoid a query, because it costs several times as much and copies each array that it appends to.
+fn reads_after_write(e: &Expr, follows_write: bool, catalog: &CatalogSnapshot) -> bool {
+    if is_stable_call(e) && (follows_write || may_write(e, catalog)) && reads_tables(e, catalog) {
         return true;
     }
-    let (mut follows_effect, mut reads) = (follows_effect, false);
+    let (mut follows_write, mut reads) = (follows_write, false);
     e.for_each_child(&mut |operand| {
-        reads = reads || reads_after_effect(operand, follows_effect);
-        follows_effect = follows_effect || operand.has_effects();
+        reads = reads || reads_after_write(operand, follows_write, catalog);
+        follows_write = follows_write || may_write(operand, catalog);
     });
     reads
 }
@@ -426,7 +438,8 @@ impl<'b> Run<'_, 'b> {
                 value.expr = Expr::Cast { input, from, to, context: CastContext::Implicit };
             }
             // The functions that a statement calls read that statement's snapshot.
-            let needs_query = value.needs_snapshot && reads_after_effect(&value.expr, false);
+            let needs_query =
+                value.needs_snapshot && reads_after_write(&value.expr, false, &self.host.statement().catalog);
             if usage == Usage::Expression && !needs_query || value.calls == Calls::Nothing {
                 self.authorize(&planned.needs)?;
                 let now = has_read_clock.then(|| self.host.statement().eval.now());

@@ -119,7 +119,7 @@ fn is_tied(e: &Expr) -> bool {
 }
 
 /// `true` if an expression may read under the query's snapshot. A volatile routine takes its own.
-fn reads_tables(e: &Expr, catalog: &CatalogSnapshot) -> bool {
+pub(super) fn reads_tables(e: &Expr, catalog: &CatalogSnapshot) -> bool {
     e.any(&mut |part| match part {
         Expr::Subquery(_) => true,
         Expr::Routine { routine, .. } if routine.desc.volatility != RoutineVolatility::Volatile => {
