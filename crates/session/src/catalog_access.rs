@@ -207,10 +207,7 @@ impl Txn {
     /// How much it would cost if the commit of the draft missed its activation: 0 for a retry that nobody notices, and
     /// more up to a 40001.
     fn caution(&self, now: i64, may_retry: bool) -> u32 {
-        if !may_retry
-            || self.effects.has(Effect::Commit)
-            || (self.is_explicit() && self.journal.lost().is_some())
-        {
+        if !may_retry || self.effects.has(Effect::Commit) || self.is_beyond_retry() {
             return self.retries() + 5;
         }
         let only_reads = |step: &Step| matches!(&step.request, Request::Run(call) if call.plan.planned.is_read_only && !is_routine(&call.plan.planned));
@@ -431,8 +428,8 @@ impl Session {
             None => {
                 // Large writes are sent first, because the permit expires with the schema lease.
                 self.client.cancel.guard(kv.send_ahead()).await?.map_err(sql_error)?;
-                if t.is_explicit() && t.journal.lost().is_some() {
-                    // The block cannot be retried, so it does not race with a change that may not concern it.
+                if t.is_beyond_retry() {
+                    // The transaction cannot be retried, so it does not race with a change that may not concern it.
                     let passed = Box::pin(
                         self.client
                             .cancel

@@ -1,6 +1,8 @@
 //! Guarantees between two Syncs, and settings that take effect within a statement.
 
+use meridian_kv_api::Kv;
 use meridian_session::{BindParams, Session, SessionParams};
+use meridian_types::Duration;
 
 use super::{TextSink, World, error_text, run_block};
 
@@ -175,6 +177,29 @@ async fn a_pipeline_without_a_journal_validates_its_reads() {
                 run_block(&mut s, "rollback").await;
                 assert_eq!(value(&mut s, "select m from b").await, m, "{level}, {rest:?}, {rival}");
             }
+        }
+    }
+}
+
+/// The store in memory commits too fast to miss an activation, so the test measures how far ahead that lies.
+#[tokio::test]
+async fn a_pipeline_without_a_journal_leaves_its_schema_change_time_to_commit() {
+    let read = "select n from a where id = 1";
+    for first in [read, "update b set m = m + 1"] {
+        for change in ["create index on a (n)", "alter table a add k int"] {
+            let world = World::new().await;
+            let mut s = shop(&world).await;
+            run_block(&mut s, "set transparent_retry_limit = '1kB'").await;
+            for sql in [&[first][..], &[read; 60], &[change]].concat() {
+                s.parse("", sql, &[]).await.unwrap();
+                let out = execute(&mut s, "", 0).await;
+                assert!(!out.contains("ERROR"), "{sql}: {out}");
+            }
+            let before = world.kv.now().unwrap().latest();
+            sync(&mut s).await;
+            let lead = world.kv.now().unwrap().latest().since(before);
+            // A first attempt that counts on a retry gets 150 ms at most.
+            assert!(lead >= Duration::from_millis(400), "{first}, {change}: {lead:?}");
         }
     }
 }

@@ -270,8 +270,11 @@ async fn refuse_if_overtaken(client: &mut Client, t: &mut Txn, reliance: &Relian
     let runs_again =
         t.can_undo_statement() && t.attempt.carry.refused != new.version() && can_carry(t, &newest, false);
     t.attempt.carry.is_overtaken = runs_again;
-    let starts_over =
-        !t.is_explicit() && !t.effects.has(Effect::Commit) && !t.effects.has(Effect::Session) && may_retry;
+    let starts_over = !t.is_explicit()
+        && !t.is_beyond_retry()
+        && !t.effects.has(Effect::Commit)
+        && !t.effects.has(Effect::Session)
+        && may_retry;
     if runs_again || starts_over { Err(outdated_plan()) } else { Ok(()) }
 }
 

@@ -79,7 +79,7 @@ impl Txn {
         };
         // A client that has turned retries off makes its own.
         let is_last_attempt =
-            self.is_explicit() && !matches!(self.journal.lost(), None | Some(Lost::NoBlock | Lost::Off));
+            self.is_beyond_retry() && !matches!(self.journal.lost(), Some(Lost::NoBlock | Lost::Off));
         Batching {
             reads: effective.plan_methods.has(PlanMethod::ReadAhead),
             locks,

@@ -19,6 +19,7 @@ use crate::run::portal::Portal;
 use crate::run::portals::Portals;
 use crate::txn::Txn;
 use crate::txn::journal::{Ending, Journal, Lost, Request, Step};
+use crate::txn::redo::Effect;
 use crate::txn::store::Outlook;
 
 /// A retry keeps its age, so under wound-wait it wins eventually. This limit only ends retries on a store that does not
@@ -28,6 +29,17 @@ const ATTEMPTS_MAX: u32 = 1000;
 impl Txn {
     pub(crate) fn has_attempts_left(&self) -> bool {
         self.retries + 1 < ATTEMPTS_MAX
+    }
+
+    /// `true` if a conflict would reach the client, because the journal is lost and no restart can replace the replay.
+    /// Only a lone statement and a query string restart: the session has no other record of a pipeline's statements.
+    pub(crate) fn is_beyond_retry(&self) -> bool {
+        match self.journal.lost() {
+            None => false,
+            Some(_) if self.is_explicit() => true,
+            Some(_) if self.is_implicit_block => self.effects.has(Effect::Session),
+            Some(why) => why != Lost::NoBlock,
+        }
     }
 
     /// Brings `written_locks` up to date after a step. A failed commit no longer knows its writes.
