@@ -64,6 +64,11 @@ impl BlockJob {
         self.running.id()
     }
 
+    /// The statement that the job's record shows: the last one that has begun a scaffold.
+    pub(super) fn statement(&self) -> String {
+        self.running.job().statement
+    }
+
     pub(super) fn tables(&self) -> Vec<ObjectId> {
         self.services.catalog.latest().scaffolded_by(self.id()).map(|table| table.id.into()).collect()
     }

@@ -179,9 +179,12 @@ impl Scaffolds {
         self.undo_from(draft.table_changes).await?;
         let state = self.0.lock();
         assert!(state.steps.iter().all(|step| step.progress != Progress::Building), "scaffolds are ready");
-        let is_used = state.steps.iter().any(Step::has_scaffold);
-        let error = (!is_used).then(|| state.failure.clone().unwrap_or_else(rolled_back));
         let job = state.job.as_ref().expect("the job was checked");
+        // The record tells the outcome of its statement, which may have given up its scaffold and taken locks.
+        let statement = job.statement();
+        let takes_effect =
+            state.steps.iter().any(|step| step.has_scaffold() || *step.statement == *statement);
+        let error = (!takes_effect).then(|| state.failure.clone().unwrap_or_else(rolled_back));
         draft.apply(vec![job.ended(error.as_ref())?], &Claims::default()).map_err(catalog_error)
     }
 

@@ -1,9 +1,10 @@
 //! New serial and identity columns are numbered while writers go on (docs/decisions/0166).
 
+use meridian_catalog::JobState;
 use meridian_session::Session;
 use meridian_types::Gate;
 
-use super::{has_scaffolds, run, world};
+use super::{block_job, has_scaffolds, run, world};
 use crate::jobs::table;
 use crate::run_block;
 
@@ -88,6 +89,22 @@ async fn a_row_that_the_block_itself_has_locked_is_numbered_under_locks() {
     run(&mut tool, "alter table t add n serial; commit").await;
     run(&mut app, "select meridian.check_table('t')").await;
     assert_eq!(value(&mut app, "select count(distinct n) from t").await, "6");
+}
+
+#[tokio::test]
+async fn the_job_of_a_statement_that_has_turned_to_locks_tells_its_outcome() {
+    for (end, state) in [
+        ("commit", JobState::Succeeded),
+        ("rollback", JobState::Cancelled),
+        ("rollback to s; alter table t add other int; commit", JobState::Cancelled),
+    ] {
+        let (world, mut tool, _) = world().await;
+        run(&mut tool, "begin isolation level read committed; update t set a = 0 where id = 3 and a < 0")
+            .await;
+        run(&mut tool, "savepoint s; alter table t add n serial").await;
+        run(&mut tool, end).await;
+        assert_eq!(block_job(&world).await.unwrap().state, state, "{end}");
+    }
 }
 
 #[tokio::test]
