@@ -232,7 +232,9 @@ class World:
             return self.follow(sql, user)
         if sqlstate(error).startswith(("08", "40003", "57P")) if error else sent in deferred:
             self.outwait_changes()
-            jobs = f"FROM meridian.jobs WHERE kind <> 'clean' AND strpos(description, '{mark}') > 0"
+            # A deferred statement has a job of its own. A scaffold's job tells only of one of its attempts.
+            aides = "'clean', 'scaffold'" if sent in deferred else "'clean'"
+            jobs = f"FROM meridian.jobs WHERE kind NOT IN ({aides}) AND strpos(description, '{mark}') > 0"
             for state, message in self.ask(f"SELECT state, error {jobs} ORDER BY job_id DESC LIMIT 1"):
                 self.note(f"  its job has {state}: {message}")
                 code = re.findall(r" \(([0-9A-Z]{5})\)", message)[0] if state == "failed" else "57014"
