@@ -200,6 +200,8 @@ def scripts(server: Path) -> Iterator[Phase]:
     yield compare("random scripts of fixed seeds", "scripts 1 4", 0.8)
     yield vary("random statements in families", "wrapped:family statements --seeds 1-4")
     yield vary("cached statements and random scripts in families", "wrapped:family cache scripts")
+    deals = "small,nodes=1 remote,eager"
+    yield vary("random scripts beyond thresholds", f"{deals} scripts:thresholds --seeds 1-3")
     yield compare("errors, effects and locked rows", "evaluation 1 6", 0.8)
     yield compare("every setting by every route", "scripts 1 1 settings", 0.8)
     files = "instead_of.slt composites.slt time_zones.slt"

@@ -23,7 +23,7 @@ from grammar import script
 from known import KNOWN
 from settings import settings_script
 
-GRAMMARS = ["rights", "queries", "routines", "variables", "families", "ddl", "large"]
+GRAMMARS = ["rights", "queries", "routines", "variables", "families", "ddl", "large", "thresholds"]
 # The values of the column `secret` in rights.grammar.
 SECRET = re.compile(r"\b7[0-3]0\d\b")
 

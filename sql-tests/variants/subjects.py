@@ -19,7 +19,7 @@ from stage import ENTRANCES
 from wire import INTERNAL_ERROR, Session
 
 FOLDERS = {".slt": ROOT / "sql-tests/sql", ".spec": ROOT / "sql-tests/isolation"}
-GRAMMARS = ("queries", "routines", "variables", "families", "ddl", "large")
+GRAMMARS = ("queries", "routines", "variables", "families", "ddl", "large", "thresholds")
 # The arguments of sql-tests/differential.
 GENERATORS = {
     "statements": "300 {seed} 1",
