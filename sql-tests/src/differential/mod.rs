@@ -145,7 +145,10 @@ impl Pair {
             if number == STATEMENTS {
                 indexed_table = indexed::create(&mut rng, seed);
                 for client in [&self.oracle, &self.subject] {
-                    client.batch_execute(&indexed_table).await.expect("the indexed table is made");
+                    // The limit is for random statements. Under tiny thresholds this load takes longer.
+                    for sql in ["SET statement_timeout = 0", &indexed_table, TIME_LIMIT] {
+                        client.batch_execute(sql).await.expect("the indexed table is made");
+                    }
                 }
             }
             let tree = if number < STATEMENTS {
