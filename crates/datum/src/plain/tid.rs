@@ -182,16 +182,18 @@ pub(super) fn order(left: Place, right: Place) -> Result<Ordering> {
         // It may also be the last row of a batch in the order of ORDER BY, where wide values come last.
         (true, false) => {
             Err(SqlError::unsupported("comparing a ctid that does not fit six bytes with one that does")
-                .with_hint("Bound ranges by the first offset of a page, as in ctid < '(100,0)'."))
+                .with_hint("Bound ranges by pages, as in ctid < '(100,0)', or go on from a primary key."))
         }
         (false, true) => order(right, left).map(Ordering::reverse),
         _ => Ok(left.cmp(&right)),
     }
 }
 
-/// The order for `left >= right` and `left < right`. These cut before `right`, so its offset 1 means the whole page.
-pub(super) fn cut(left: Place, right: Place) -> Result<Ordering> {
-    order(left, if left.0 >= WIDE && right.0 < WIDE && right.1 == 1 { (right.0, 0) } else { right })
+/// The order for `left >= right` and `left < right`, which cut before `right`. With `by_pages`, `right` is taken for the
+/// bound of a range and not for a row, so its offset 1 means the whole page.
+pub(super) fn cut(left: Place, right: Place, by_pages: bool) -> Result<Ordering> {
+    let starts_page = by_pages && left.0 >= WIDE && right.0 < WIDE && right.1 == 1;
+    order(left, if starts_page { (right.0, 0) } else { right })
 }
 
 /// The number of blocks in each series.
@@ -237,9 +239,9 @@ pub(super) const FUNCTIONS: &[FunctionDef] = &[
         let (block, offset) = parts(expect_plain(&a[0]).bytes());
         Ok(TID.value(stored(if block >= WIDE { 0 } else { block }, offset)))
     }),
-    def("meridian_tid_cut", &[T, T], Ty::Int4, |_, a| {
-        cut(parts(expect_plain(&a[0]).bytes()), parts(expect_plain(&a[1]).bytes()))
-            .map(|order| Datum::Int(order as i64))
+    def("meridian_tid_cut", &[T, T, Ty::Bool], Ty::Int4, |_, a| {
+        let [left, right] = [0, 1].map(|at| parts(expect_plain(&a[at]).bytes()));
+        cut(left, right, a[2].expect_bool() == Some(true)).map(|order| Datum::Int(order as i64))
     }),
     def("meridian_short_ctid_key", &[T], Ty::Int8, |_, a| Ok(Datum::Int(key_of(&a[0], SHORT)))),
     def("meridian_short_row_ctid", &[Ty::Int8], T, |_, a| Ok(of_row_id(&a[0], SHORT))),

@@ -107,6 +107,8 @@ impl KeyShape {
     /// The least and the greatest key of one of these spans. Together they have every row from `low` to `high`, and
     /// every wide row if `has_wide`.
     fn span(self, at: usize, low: Place, high: Place, has_wide: bool) -> (i64, i64) {
+        // Narrow rows sort before a wide one, but most lie on later pages. They must meet such a bound and fail on it.
+        let low = if low.0 >= WIDE { (0, 0) } else { low };
         match self {
             KeyShape::Pair | KeyShape::Wide if has_wide => (i64::MIN, i64::MAX),
             KeyShape::Pair => self.within(self.run(0), low, high),
@@ -139,9 +141,8 @@ fn first_key(run: KeyRun, holds: impl Fn(i64) -> bool) -> i64 {
 }
 
 /// `false` if no wide row can pass a lower bound, or fail on it.
-fn reaches_wide(low: Place, is_inclusive: bool) -> bool {
-    let compare = if is_inclusive { tid::cut } else { tid::order };
-    low.0 >= WIDE || !compare((WIDE, 0), low).is_ok_and(std::cmp::Ordering::is_lt)
+fn reaches_wide(low: Place, by_pages: bool) -> bool {
+    low.0 >= WIDE || !tid::cut((WIDE, 0), low, by_pages).is_ok_and(std::cmp::Ordering::is_lt)
 }
 
 /// The least and the greatest `tid`, which stand for the missing bounds of a range.
@@ -149,7 +150,7 @@ pub fn tid_ends() -> [Datum; 2] {
     [0, u64::MAX].map(|end| TID.value(tid::stored(end, end)))
 }
 
-/// `meridian_ctid_span(shape, edge, low, low is inclusive, high)`. Span `n` has the edges `2n` and `2n + 1`.
+/// `meridian_ctid_span(shape, edge, low, low goes by pages, high)`. Span `n` has the edges `2n` and `2n + 1`.
 pub(super) const FUNCTIONS: &[FunctionDef] =
     &[def("meridian_ctid_span", &[Ty::Int4, Ty::Int4, T, Ty::Bool, T], Ty::Int8, |_, a| {
         let number = |at: usize| a[at].expect_int().and_then(|n| usize::try_from(n).ok());

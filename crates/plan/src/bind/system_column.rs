@@ -57,7 +57,7 @@ pub(crate) fn inverse_of_ctid(function: &str) -> Option<&'static str> {
     }
 }
 
-fn is_ctid(e: &Expr) -> bool {
+pub(super) fn is_ctid(e: &Expr) -> bool {
     matches!(e, Expr::Call { function, .. } if inverse_of_ctid(function.def.name).is_some())
 }
 
@@ -167,10 +167,25 @@ impl Binder<'_> {
                     (TID_CUT, if symbol == "<=" { ">=" } else { "<" })
                 }
             };
+            if compare == TID_CUT {
+                let by_pages = self.is_page_bound(&args[0], &args[1]);
+                args.push(Expr::Const(Datum::Bool(by_pages), DataType::Bool));
+            }
             let order = self.call_named(compare, args, at)?;
             return self.operator(symbol, order, Expr::Const(Datum::Int(0), DataType::Int4), at);
         }
         Ok(comparison)
+    }
+
+    /// Whether offset 1 in the `bound` of `ctid >= bound` or `ctid < bound` means a whole page. It must not if the bound
+    /// may be a narrow row's own `ctid`, because wide rows sort after that row but lie on a page before it. Such a bound
+    /// is read from a table, or comes back from a client that selects `ctid`s.
+    fn is_page_bound(&self, ctid: &Expr, bound: &Expr) -> bool {
+        let reads_rows = bound.any(&mut |e| {
+            !matches!(e, Expr::Const(..) | Expr::Param { .. } | Expr::Cast { .. } | Expr::Call { .. })
+        });
+        key_of_ctid(ctid)
+            .is_some_and(|(shape, _)| shape == KeyShape::Wide || !(reads_rows || self.draft.selects_ctid))
     }
 
     /// Prepares the input of a cast. Programs find a row's page as `(ctid::text::point)[0]`, which must be the page that
