@@ -19,6 +19,7 @@ use crate::bodies::{Bind, Message, Parse, Target};
 use crate::errors::protocol_violation;
 use crate::frames::FrameError;
 use crate::input::Input;
+use crate::latch::latched;
 use crate::progress::Progress;
 use crate::sink::WireSink;
 use crate::streaming::{StreamEnd, stream};
@@ -65,8 +66,8 @@ where
 {
     let cancel = exchange.cancel.clone();
     let supervisor = exchange.session.supervisor();
-    let mut shutdown = pin!(shutdown.fuse());
-    let mut terminated = pin!(cancel.terminated().fuse());
+    let mut shutdown = pin!(latched(shutdown).fuse());
+    let mut terminated = pin!(latched(cancel.terminated()).fuse());
     let (mut closes, mut has_left_loops) = (false, false);
     exchange.begin_idle();
     loop {

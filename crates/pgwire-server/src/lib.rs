@@ -33,6 +33,7 @@ mod errors;
 mod frames;
 mod function_call;
 mod input;
+mod latch;
 mod listing;
 mod login;
 mod moving;

@@ -28,6 +28,7 @@ use tokio::net::TcpStream;
 use tokio::time::{Instant, Interval};
 use tracing::debug;
 
+use crate::latch::Latch;
 use crate::moving::MovingSocket;
 
 /// How often the acknowledgements are looked at, at the least.
@@ -131,7 +132,7 @@ impl Wishes {
 struct Vigil {
     wishes: Arc<Wishes>,
     /// How long a client may be silent; nothing is watched before the first wishes.
-    rounds: Option<(Duration, Interval)>,
+    rounds: Option<(Duration, Interval, Latch)>,
     /// Since when every look has found attempts in vain.
     in_vain: Option<Instant>,
 }
@@ -153,11 +154,12 @@ impl Vigil {
             let every = (patience / 4).clamp(Duration::from_millis(100), LOOK_EVERY);
             // The silence is up to one look older than it is known.
             let patience = patience.saturating_sub(every);
-            self.rounds = Some((patience, tokio::time::interval_at(Instant::now() + every, every)));
+            self.rounds =
+                Some((patience, tokio::time::interval_at(Instant::now() + every, every), Latch::new()));
         }
         loop {
-            let Some((patience, rounds)) = &mut self.rounds else { return Poll::Pending };
-            let now = ready!(rounds.poll_tick(cx));
+            let Some((patience, rounds, latch)) = &mut self.rounds else { return Poll::Pending };
+            let now = ready!(latch.poll(cx, |cx| rounds.poll_tick(cx)));
             match silence(socket.as_fd()) {
                 Ok(silence) if is_gone(silence, &mut self.in_vain, now, *patience) => {
                     debug!(?silence, "a client has vanished");
