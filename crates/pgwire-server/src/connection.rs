@@ -326,7 +326,7 @@ where
     }
 
     async fn flush_failed(&mut self) -> bool {
-        self.sink.flush().await.is_err()
+        self.sink.send_buffer().await.is_err()
     }
 
     /// Handles one message. This future is moved for each message, so paths that prepared statements do not take are

@@ -88,12 +88,31 @@ impl<W: AsyncWrite + Unpin + Send> WireSink<W> {
         self.buffer.put_slice(&[b'Z', 0, 0, 0, 5, status.byte()]);
     }
 
+    /// [`ResultSink::flush`] without the allocation of its future.
+    pub(crate) async fn send_buffer(&mut self) -> Result<(), SinkClosed> {
+        if self.buffer.is_empty() || self.is_held {
+            return Ok(());
+        }
+        self.flushed += self.early.remove_from(&mut self.buffer) as u64;
+        let recoded = self.page.map(|page| crate::recode::outgoing(page, &self.buffer));
+        answer(&mut self.writer, self.trail.as_deref(), recoded.as_ref().unwrap_or(&self.buffer))
+            .await
+            .map_err(|_| SinkClosed)?;
+        self.flushed += self.buffer.len() as u64;
+        if KEEP_BYTES.is_exceeded_by(self.buffer.capacity()) {
+            self.buffer = BytesMut::with_capacity(4096);
+        } else {
+            self.buffer.clear();
+        }
+        Ok(())
+    }
+
     /// Sends an error after which the connection ends, ignoring a client that is gone.
     pub(crate) async fn fatal(&mut self, error: &SqlError) {
         write_error(&mut self.buffer, "FATAL", error);
         self.is_held = false;
         // A client that does not read must not hold up the end.
-        let _gone = tokio::time::timeout(FATAL_WITHIN, ResultSink::flush(self)).await;
+        let _gone = tokio::time::timeout(FATAL_WITHIN, self.send_buffer()).await;
     }
 
     pub(crate) fn into_writer(self) -> W {
@@ -219,21 +238,7 @@ impl<W: AsyncWrite + Unpin + Send> ResultSink for WireSink<W> {
     }
 
     async fn flush(&mut self) -> Result<(), SinkClosed> {
-        if self.buffer.is_empty() || self.is_held {
-            return Ok(());
-        }
-        self.flushed += self.early.remove_from(&mut self.buffer) as u64;
-        let recoded = self.page.map(|page| crate::recode::outgoing(page, &self.buffer));
-        answer(&mut self.writer, self.trail.as_deref(), recoded.as_ref().unwrap_or(&self.buffer))
-            .await
-            .map_err(|_| SinkClosed)?;
-        self.flushed += self.buffer.len() as u64;
-        if KEEP_BYTES.is_exceeded_by(self.buffer.capacity()) {
-            self.buffer = BytesMut::with_capacity(4096);
-        } else {
-            self.buffer.clear();
-        }
-        Ok(())
+        self.send_buffer().await
     }
 }
 
