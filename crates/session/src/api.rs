@@ -181,18 +181,30 @@ impl CommandTag {
 
     /// Appends the tag's text.
     pub fn write(self, out: &mut impl std::fmt::Write) -> std::fmt::Result {
-        match self {
-            CommandTag::Select(n) => write!(out, "SELECT {n}"),
-            CommandTag::Insert(n) => write!(out, "INSERT 0 {n}"),
-            CommandTag::Update(n) => write!(out, "UPDATE {n}"),
-            CommandTag::Delete(n) => write!(out, "DELETE {n}"),
-            CommandTag::Merge(n) => write!(out, "MERGE {n}"),
-            CommandTag::Copy(n) => write!(out, "COPY {n}"),
-            CommandTag::Fetch(n) => write!(out, "FETCH {n}"),
-            CommandTag::Move(n) => write!(out, "MOVE {n}"),
-            CommandTag::Plain(s) => out.write_str(s),
-        }
+        let words = match self {
+            CommandTag::Select(_) => "SELECT ",
+            CommandTag::Insert(_) => "INSERT 0 ",
+            CommandTag::Update(_) => "UPDATE ",
+            CommandTag::Delete(_) => "DELETE ",
+            CommandTag::Merge(_) => "MERGE ",
+            CommandTag::Copy(_) => "COPY ",
+            CommandTag::Fetch(_) => "FETCH ",
+            CommandTag::Move(_) => "MOVE ",
+            CommandTag::Plain(s) => return out.write_str(s),
+        };
+        out.write_str(words)?;
+        out.write_str(decimal(self.rows(), &mut [0; 20]))
     }
+}
+
+/// Writes a number at the end of `digits`. Each statement has a tag, and `write!` takes twice as long for it.
+fn decimal(mut number: u64, digits: &mut [u8; 20]) -> &str {
+    let start = digits.len() - 1 - number.checked_ilog10().unwrap_or(0) as usize;
+    for digit in digits[start..].iter_mut().rev() {
+        *digit = b'0' + (number % 10) as u8;
+        number /= 10;
+    }
+    std::str::from_utf8(&digits[start..]).expect("digits are ASCII")
 }
 
 impl std::fmt::Display for CommandTag {
@@ -305,4 +317,16 @@ pub trait ResultSink: Send {
     /// # Errors
     /// The client is gone.
     async fn flush(&mut self) -> Result<(), SinkClosed>;
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_tag_has_all_digits_of_its_count() {
+        for rows in [0, 9, 10, 1203, u64::MAX] {
+            assert_eq!(CommandTag::Insert(rows).to_string(), format!("INSERT 0 {rows}"));
+        }
+    }
 }
