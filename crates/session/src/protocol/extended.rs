@@ -277,9 +277,9 @@ impl Session {
         let params = if types.is_empty() {
             Vec::new()
         } else {
-            let catalog = self.snapshot();
+            let catalog = types.iter().any(has_names).then(|| self.snapshot());
             meridian_datum::interruptible(usize::MAX, || {
-                self.client.decode_params(&catalog, &self.txn, &plan.planned, bind)
+                self.client.decode_params(catalog.as_ref(), &self.txn, &plan.planned, bind)
             })?
         };
         let rows = plan.rows_as(bind.result_formats);
@@ -462,9 +462,10 @@ impl Client {
         parsed.is_planned_late() && !parsed.is_scheduled() && !self.settings.effective().defers_schema_changes
     }
 
+    /// `catalog` is needed only if a parameter [may name its objects](has_names).
     fn decode_params(
         &mut self,
-        catalog: &Arc<CatalogSnapshot>,
+        catalog: Option<&Arc<CatalogSnapshot>>,
         txn: &Txn,
         planned: &PlannedStatement,
         bind: BindParams<'_>,
@@ -485,7 +486,7 @@ impl Client {
         let clock = self.volatile.clock(now, txn.open().map(|t| t.started).or(self.clock.told));
         let profile = self.settings.effective().profile.clone();
         let mut eval = meridian_exec::RunContext { profile, clock }.eval(0);
-        if !is_timeless && types.iter().any(has_names) {
+        if !is_timeless && let Some(catalog) = catalog {
             eval.names = Some(Arc::new(meridian_exec::CatalogNames {
                 catalog: catalog.clone(),
                 session: self.view.clone(),
