@@ -124,6 +124,8 @@ impl Session {
                 }
                 // A statement that a failed block refuses has no effect.
                 Err(error) if was_failed => break Err(error),
+                // The journal has ended with its transaction.
+                result if self.txn.is_idle() => break result,
                 result => {
                     let ending = if matches!(result, Ok(Flow::CopyIn)) {
                         Ending::AwaitsData
@@ -247,7 +249,7 @@ impl Session {
 }
 
 impl Client {
-    /// Enters a request into the journal. `output` is the position of its answer.
+    /// Enters a request into the journal of an open transaction. `output` is the position of its answer.
     fn record(
         &mut self,
         t: &mut Txn,
@@ -258,7 +260,6 @@ impl Client {
         output: Range<u64>,
     ) {
         match (&step.request, part) {
-            _ if t.is_idle() => {}
             (Request::CopyData(_) | Request::CopyDone, _) => {
                 if let Request::CopyData(data) = &step.request {
                     t.journal.add_data(data, self.settings.effective().copy_retry_limit);
