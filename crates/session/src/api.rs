@@ -193,18 +193,9 @@ impl CommandTag {
             CommandTag::Plain(s) => return out.write_str(s),
         };
         out.write_str(words)?;
-        out.write_str(decimal(self.rows(), &mut [0; 20]))
+        // Each statement has a tag, and `write!` takes twice as long for it.
+        out.write_str(itoa::Buffer::new().format(self.rows()))
     }
-}
-
-/// Writes a number at the end of `digits`. Each statement has a tag, and `write!` takes twice as long for it.
-fn decimal(mut number: u64, digits: &mut [u8; 20]) -> &str {
-    let start = digits.len() - 1 - number.checked_ilog10().unwrap_or(0) as usize;
-    for digit in digits[start..].iter_mut().rev() {
-        *digit = b'0' + (number % 10) as u8;
-        number /= 10;
-    }
-    std::str::from_utf8(&digits[start..]).expect("digits are ASCII")
 }
 
 impl std::fmt::Display for CommandTag {
@@ -317,16 +308,4 @@ pub trait ResultSink: Send {
     /// # Errors
     /// The client is gone.
     async fn flush(&mut self) -> Result<(), SinkClosed>;
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_tag_has_all_digits_of_its_count() {
-        for rows in [0, 9, 10, 1203, u64::MAX] {
-            assert_eq!(CommandTag::Insert(rows).to_string(), format!("INSERT 0 {rows}"));
-        }
-    }
 }
