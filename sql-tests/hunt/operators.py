@@ -10,7 +10,7 @@ from faults import Fault, expect_equal
 from pairs.pair import until
 from partners import ids, partners_of, tell
 from rounds import Play, Round
-from shop import BALLAST, CONTENTS
+from shop import CONTENTS, ballast
 from world import World
 
 # Longer than a job's lease.
@@ -148,7 +148,7 @@ def pause_a_job(turn: Round, world: World) -> None:
     source, target = (f"{name}{next(partners_of(world).numbers)}" for name in ("source", "target"))
     location = f"'file://{world.new_folder(source)}'"
     tell(primary, f"CREATE DATABASE {source}")
-    for text in BALLAST:
+    for text in ballast(world.plan.variants):
         tell(primary, text, source)
     texts = {"backup": f"BACKUP DATABASE {source} INTO {location}"}
     texts["restore"] = f"RESTORE DATABASE {source} FROM {location} INTO {target}"

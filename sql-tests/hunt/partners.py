@@ -19,7 +19,7 @@ from pathlib import Path
 import copies
 import psycopg
 from cluster import OUTSIDE, PATIENCE_SECONDS, Cluster
-from faults import Fault, expect_equal
+from faults import Fault, described, expect_equal, sqlstate
 from pairs.pair import until
 from servers.meridian import SQL
 from world import World
@@ -31,8 +31,11 @@ LASTING_SECONDS = 12
 
 def tell(cluster: Cluster, text: str, database: str = HOME, node: int | None = None) -> None:
     """An operator's statement must succeed at the first attempt, whatever the round's event explains."""
-    with cluster.connect(database=database, node=node) as db:
-        db.execute(text)
+    try:
+        with cluster.connect(database=database, node=node) as db:
+            db.execute(text)
+    except psycopg.Error as error:
+        raise Fault(f"error {sqlstate(error)}", f"{text} (in {database}): {described(error)}") from error
 
 
 def lines(cluster: Cluster, query: str) -> Counter[str]:

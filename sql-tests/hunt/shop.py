@@ -49,13 +49,7 @@ BOOKS = [
     "CREATE TABLE books.accounts (id int PRIMARY KEY, balance int)",
     f"INSERT INTO books.accounts SELECT generate_series(1, {ACCOUNTS}), 1000",
 ]
-# A database whose backup and restore last long enough for an event, and a query of what it has.
-BALLAST = [
-    "CREATE TABLE ballast (id int PRIMARY KEY, turn int, filler text)",
-    "INSERT INTO ballast SELECT g, 0, repeat(md5(g::text), 5) FROM generate_series(1, 20000) g",
-    "CREATE TABLE receipts (id bigint PRIMARY KEY)",
-    "SELECT lo_from_bytea(0, 'large')",
-]
+# A query of what `ballast` makes.
 CONTENTS = """SELECT concat_ws(' ', count(*), sum(id), sum(hashtext(filler))) FROM ballast
               UNION ALL SELECT encode(lo_get(oid), 'escape') FROM pg_largeobject_metadata"""
 OURS = "relnamespace = 'public'::regnamespace"
@@ -115,3 +109,17 @@ class Shop:
             return re.sub(r"@([a-z]+)", lambda found: words[found[1]], expand(Random(choices), text))
 
         return replace(sql, text=fill_in(sql.text), postgres=fill_in(sql.for_postgres))
+
+
+def ballast(variants: str) -> list[str]:
+    """Fills a database whose backup and restore last long enough for an event.
+
+    Under `small` a step is two or three rows and not thousands, so far fewer rows make a job of hundreds of steps.
+    """
+    rows = 2_000 if variants else 20_000
+    return [
+        "CREATE TABLE ballast (id int PRIMARY KEY, turn int, filler text)",
+        f"INSERT INTO ballast SELECT g, 0, repeat(md5(g::text), 5) FROM generate_series(1, {rows}) g",
+        "CREATE TABLE receipts (id bigint PRIMARY KEY)",
+        "SELECT lo_from_bytea(0, 'large')",
+    ]

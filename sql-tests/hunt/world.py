@@ -156,9 +156,9 @@ class World:
                 cursor = db.execute(text)
                 return [] if cursor.description is None else cursor.fetchall()
             except psycopg.Error as error:
+                self.note(f"{text}: {described(error)}")
                 if sqlstate(error) not in refusals:
                     raise
-                self.note(f"{text}: {error}")
                 return []
 
         return self.patiently(" ".join(text.split()[:2]).split("(")[0].lower(), work, database, cluster)

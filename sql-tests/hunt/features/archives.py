@@ -20,7 +20,7 @@ import psycopg
 from cluster import RESTORED, Cluster
 from faults import Fault, State, expect_equal
 from feature import Feature, Sql
-from shop import BALLAST, CONTENTS
+from shop import CONTENTS, ballast
 from workloads import running
 from world import World
 
@@ -44,7 +44,7 @@ class Archive:
         # The commit timestamp of each receipt that was acknowledged.
         self.receipts: dict[int, int] = {}
         world.ask(f"CREATE DATABASE {VAULT}")
-        for text in *BALLAST, f"BACKUP DATABASE {VAULT} INTO {self.single}":
+        for text in *ballast(world.plan.variants), f"BACKUP DATABASE {VAULT} INTO {self.single}":
             self.ask(text)
         self.contents = self.contents_of(VAULT)
 
