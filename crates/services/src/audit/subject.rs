@@ -31,8 +31,10 @@ pub(super) fn classes_of(planned: &PlannedStatement) -> Option<(Class, u8)> {
         StatementPlan::Ddl(ddl) => match &**ddl {
             Ddl::CreateTableAs { .. } | Ddl::Refresh { .. } => all |= Class::Read as u8 | Class::Write as u8,
             Ddl::Truncate { .. } => all |= Class::Write as u8,
-            // The elements are not planned yet, and may include a GRANT.
-            Ddl::CreateSchema { elements, .. } if !elements.is_empty() => all |= Class::Role as u8,
+            // A new schema's elements are not planned yet, and may include a GRANT.
+            Ddl::Several(changes) if matches!(changes[..], [Ddl::CreateSchema { .. }]) => {
+                all |= Class::Role as u8;
+            }
             _ => {}
         },
         _ if planned.changes_cluster() => all |= Class::Admin as u8,
