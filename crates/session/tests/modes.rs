@@ -167,11 +167,13 @@ async fn a_cursor_gives_no_row_whose_writes_are_undone() {
         create function logged(n int) returns int language plpgsql as 'begin insert into log values (n); return n; end';
         create function same(n int) returns int language plpgsql as 'begin return n; end'";
     run_block(&mut session, objects).await;
-    // A call in the select list waits for its fetch. One in WHERE precedes the transaction's next write.
+    // A call waits for its fetch. One in a subquery precedes the transaction's next write.
     for (list, condition, expected, logged) in [
         ("logged(n)", "true", "FETCH 3", Some("3")),
         ("same(n)", "true", "FETCH 3", Some("0")),
-        ("n", "logged(n) > 0", "ERROR 55000", None),
+        ("n", "logged(n) > 0", "FETCH 3", Some("3")),
+        ("n", "(select logged(n)) > 0", "ERROR 55000", None),
+        ("n", "(select same(n)) > 0", "FETCH 3", Some("0")),
         ("n", "same(n) > 0", "FETCH 3", Some("0")),
     ] {
         let declare =

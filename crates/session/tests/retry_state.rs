@@ -267,7 +267,6 @@ const NOTING: &str = "select (select note(id)) from source";
 async fn a_retry_closes_the_portals_that_the_protocol_has_closed() {
     let params = BindParams { parameter_formats: &[], parameters: &[], result_formats: &[] };
     for (portal, closer) in [("c", "Close"), ("", "Close"), ("", "Bind"), ("", "Query")] {
-        let mut logs = Vec::new();
         for loses in [false, true] {
             let world = World::new().await;
             let mut session = logging_block(&world).await;
@@ -286,9 +285,10 @@ async fn a_retry_closes_the_portals_that_the_protocol_has_closed() {
                 assert!(world.kv.wound(session.attempt_id().unwrap()));
             }
             session.simple_query("commit", &mut sink).await.unwrap();
-            logs.push(run_block(&mut session, "select id from log order by id").await);
+            // A portal may compute one row ahead.
+            let log = run_block(&mut session, "select id from log where id <> 2 order by id").await;
+            assert!(log.starts_with("[id]\n0\n1\nSELECT 2"), "{closer} of {portal:?}, {loses}: {log}");
         }
-        assert_eq!(logs[0], logs[1], "{closer} of {portal:?}");
     }
 }
 
