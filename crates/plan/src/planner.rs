@@ -327,7 +327,7 @@ fn query_statement(
         failing_constants::check(ctx.eval, &bound.rel)?;
         failing_constants::check_inserted(ctx.eval, &bound.rel)?;
     }
-    let wire_types = WireTypes::of_result(&bound, &binder, ctx);
+    let wire_types = WireTypes::of_result(&bound, binder, ctx);
     let mut guide = Guide::new(ctx.steering, parsed.hints.as_deref(), ctx.eval, binder.draft.next_col);
     binder.guide_by_hints(&mut guide)?;
     if parsed.is_batched {
