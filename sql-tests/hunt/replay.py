@@ -1,6 +1,5 @@
 """The oracle: PostgreSQL runs a round's transactions in an order that their clients could have seen."""
 
-import itertools
 import time
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass, field, replace
@@ -11,6 +10,8 @@ from cluster import Database
 from faults import Fault, State, difference, sqlstate
 
 ORDERS_MAX = 200
+# An order that is passed over costs no statement, but ten rivals have billions of them.
+CANDIDATES_MAX = 100_000
 
 
 class Outcome(Enum):
@@ -41,6 +42,14 @@ class Transaction:
         return f"{self.began:.3f}..{self.ended:.3f} {self.outcome.value} {self.error or self.timestamp or ''}: {texts}"
 
 
+class Misfit(Fault):
+    """An order fails at this place, and so does every order that is the same up to there."""
+
+    def __init__(self, check: str, details: str, place: int) -> None:
+        super().__init__(check, details)
+        self.place = place
+
+
 def answer_of(cursor: psycopg.Cursor[tuple[object, ...]]) -> str:
     rows = sorted("|".join(map(str, row)) for row in cursor) if cursor.description else []
     return " ".join([cursor.statusmessage or "", *rows])
@@ -53,15 +62,21 @@ def places(order: list[Transaction], new: Transaction) -> range:
     return range(first, last + 1)
 
 
+def likeliest_places(order: list[Transaction], new: Transaction) -> list[int]:
+    """The nearest to the order of the answers come first: a write that has waited for a change is answered after it."""
+    by_answer = sum(other.ended <= new.ended for other in order)
+    return sorted(places(order, new), key=lambda place: abs(place - by_answer))
+
+
 def orders(history: list[Transaction]) -> Iterator[list[Transaction]]:
-    """Those with a timestamp keep its order. Each of the others takes every place in turn, the latest first."""
+    """Those with a timestamp keep its order. Each of the others takes every place in turn."""
 
     def insert(order: list[Transaction], loose: list[Transaction]) -> Iterator[list[Transaction]]:
         if not loose:
             yield order
             return
         new, *rest = loose
-        choices = [[*order[:place], new, *order[place:]] for place in reversed(places(order, new))]
+        choices = [[*order[:place], new, *order[place:]] for place in likeliest_places(order, new)]
         if new.outcome is Outcome.UNKNOWN:
             choices.insert(1, order)
         for choice in choices:
@@ -114,23 +129,47 @@ def check_order(db: Database, order: list[Transaction], refused: list[Transactio
         doubted = [(each, at) for each, at in doubted if place not in at or not is_refused(db, each)]
         try:
             if wrong := run(db, transaction):
-                raise Fault("answer", wrong)
+                raise Misfit("answer", wrong, place)
         except psycopg.Error as error:
-            raise Fault(f"acceptance {sqlstate(error)}", f"PostgreSQL says {error} to {transaction}") from None
+            raise Misfit(f"acceptance {sqlstate(error)}", f"PostgreSQL says {error} to {transaction}", place) from None
     for transaction, _ in doubted:
         raise Fault(f"refusal {transaction.error[:5]}", f"PostgreSQL does not refuse so: {transaction}")
 
 
-def replay(db: Database, history: list[Transaction], present: State, read: Callable[[], State]) -> None:
-    """Commits the first order after which `read` finds `present`. Without one, it raises the fault of the likeliest."""
-    faults = []
-    for order in itertools.islice(orders(history), ORDERS_MAX):
+def search(history: list[Transaction], attempt: Callable[[list[Transaction]], None]) -> None:
+    """Attempts orders until one has no fault. Without one, it raises the fault of the likeliest that came furthest."""
+    faults: list[Fault] = []
+    dead_ends: list[list[int]] = []
+    for number, order in enumerate(orders(history)):
+        if len(faults) == ORDERS_MAX or number == CANDIDATES_MAX:
+            ending = f"\n    the replay gave up after {len(faults)} orders, so another may fit"
+            break
+        identities = [id(each) for each in order]
+        if any(identities[: len(start)] == start for start in dead_ends):
+            continue
         try:
-            with db.transaction():
-                check_order(db, order, [each for each in history if each.outcome is Outcome.REFUSED])
-                if differences := difference(read(), present):
-                    raise Fault("present", differences)
+            attempt(order)
             return
         except Fault as fault:
             faults.append(fault)
-    raise faults[0] if faults else Fault("timestamps", "their order contradicts real time")
+            if isinstance(fault, Misfit):
+                dead_ends.append(identities[: fault.place + 1])
+    else:
+        ending = ""
+    if not faults:
+        raise Fault("timestamps", "their order contradicts real time")
+    furthest = max(faults, key=lambda each: each.place if isinstance(each, Misfit) else len(history))
+    furthest.args = (f"{furthest}{ending}",)
+    raise furthest
+
+
+def replay(db: Database, history: list[Transaction], present: State, read: Callable[[], State]) -> None:
+    """Commits the first order after which `read` finds `present`."""
+
+    def attempt(order: list[Transaction]) -> None:
+        with db.transaction():
+            check_order(db, order, [each for each in history if each.outcome is Outcome.REFUSED])
+            if differences := difference(read(), present):
+                raise Fault("present", differences)
+
+    search(history, attempt)

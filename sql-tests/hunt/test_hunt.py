@@ -4,11 +4,12 @@ import tempfile
 import unittest
 from pathlib import Path
 
+from faults import Fault
 from feature import kinds_of_jobs, kinds_of_objects, kinds_without_a_feature
 from main import LONG_RUN, gaps, shrink
 from plan import CALM, Plan, can_meet, draw, pairs_of
 from play import Result
-from replay import Outcome, Transaction, orders
+from replay import Misfit, Outcome, Transaction, orders, search
 
 
 def transaction(name, began, ended, timestamp=None, outcome=Outcome.COMMITTED):
@@ -24,10 +25,46 @@ class Orders(unittest.TestCase):
         writes = [transaction(name, at, at + 1, name) for name, at in zip("abcd", [0, 3, 5, 9], strict=True)]
         self.assertEqual(names_of_orders(transaction("X", 2, 7), *writes), ["abcXd", "abXcd", "aXbcd"])
 
+    def test_writes_that_are_answered_after_a_change_first_follow_it(self):
+        writes = [transaction("a", 1, 6, "a"), transaction("b", 2, 7, "b")]
+        self.assertEqual(names_of_orders(transaction("X", 0, 5), *writes), ["Xab", "aXb", "abX"])
+
     def test_only_an_unknown_outcome_may_be_left_out(self):
         unknown, refused = (transaction("X", 2, 3, outcome=each) for each in (Outcome.UNKNOWN, Outcome.REFUSED))
         self.assertEqual(names_of_orders(transaction("a", 0, 1, "a"), unknown), ["aX", "a"])
         self.assertEqual(names_of_orders(transaction("a", 0, 1, "a"), refused), ["a"])
+
+
+class Search(unittest.TestCase):
+    """X must precede the write b, though b is answered first. Two long rivals have hundreds of orders behind both."""
+
+    def setUp(self):
+        writes = [transaction("w", at, at + 1, str(at)) for at in range(10, 60, 2)]
+        rivals = [transaction(name, 5, 70) for name in "YZ"]
+        self.history = [transaction("X", 0, 3), transaction("b", 1, 2, "0"), *writes, *rivals]
+
+    def attempt(self, order):
+        if order[0].user == "b":
+            raise Misfit("answer", "b has missed X", 0)
+
+    def test_late_rivals_do_not_use_up_the_attempts(self):
+        search(self.history, self.attempt)
+
+    def test_an_answer_that_no_order_explains_is_a_fault(self):
+        def attempt(order):
+            self.attempt(order)
+            raise Misfit("answer", "w is wrong", [each.user for each in order].index("w"))
+
+        with self.assertRaisesRegex(Fault, "w is wrong$"):
+            search(self.history, attempt)
+
+    def test_a_search_that_gives_up_fails_and_says_so(self):
+        def attempt(order):
+            self.attempt(order)
+            raise Fault("present", "a row is missing")
+
+        with self.assertRaisesRegex(Fault, "a row is missing\n.*gave up"):
+            search(self.history, attempt)
 
 
 class Plans(unittest.TestCase):
