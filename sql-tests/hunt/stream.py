@@ -55,6 +55,12 @@ def key_of(table: str, row: Row) -> tuple[str | None, ...]:
     return (row["tenant"],) if table == ROOT else (row["tenant"], row["id"])
 
 
+def make_slot(world: World, name: str, plugin: str = "pgoutput") -> None:
+    """Replaces a slot of that name, because an event may have ended the history at its place."""
+    world.ask(f"SELECT pg_drop_replication_slot(slot_name) FROM pg_replication_slots WHERE slot_name = '{name}'")
+    world.ask(f"SELECT pg_create_logical_replication_slot('{name}', '{plugin}')", "42710")
+
+
 class Stream:
     """Its methods are called while no client writes, and after the replay."""
 
@@ -64,8 +70,7 @@ class Stream:
         self.relations: dict[int, tuple[str, list[str]]] = {}
         # The names in the ledger that have arrived. One of them marks the end of each round.
         self.marks: set[str | None] = set()
-        world.ask(f"SELECT pg_drop_replication_slot(slot_name) FROM pg_replication_slots WHERE slot_name = '{name}'")
-        world.ask(f"SELECT pg_create_logical_replication_slot('{name}', 'pgoutput')", "42710")
+        make_slot(world, name)
         self.tables = {table: self.expected(table) for table in TABLES}
 
     def expected(self, table: str) -> dict[tuple[str | None, ...], Row]:

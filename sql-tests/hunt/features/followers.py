@@ -1,6 +1,6 @@
 """Followers beside the seed's stream: slots that share the tenants, the text plugins, and a subscription.
 
-Each begins in the first round, and is compared after every later one.
+Each begins in the first round, or anew after one that has lost the past, and is compared after every later one.
 """
 
 from collections import Counter
@@ -11,7 +11,7 @@ from faults import expect_equal
 from feature import Feature, Sql
 from pairs.pair import until
 from shop import BOOKS, TABLES
-from stream import Stream
+from stream import Stream, make_slot
 from world import World
 
 HALVES = {"even": "tenant % 2 = 0", "odd": "tenant % 2 = 1"}
@@ -37,7 +37,7 @@ def check_plugins(world: World) -> None:
     """Each plugin must show the name of each commit in the ledger once."""
     for plugin in PLUGINS:
         if len(world.moments) == 1:
-            world.ask(f"SELECT pg_create_logical_replication_slot('{plugin}', '{plugin}')")
+            make_slot(world, plugin, plugin)
             continue
         names = world.moments[-1].state["ledger"] - world.moments[-2].state["ledger"]
         changes = world.ask(f"SELECT data FROM pg_logical_slot_get_changes('{plugin}', NULL, NULL)")
@@ -48,6 +48,9 @@ def check_plugins(world: World) -> None:
 
 def check_subscription(world: World) -> None:
     if len(world.moments) == 1:
+        if world.ask("SELECT FROM pg_database WHERE datname = 'mirror'"):
+            world.ask("DROP SUBSCRIPTION mirror", database="mirror")
+            world.ask("DROP DATABASE mirror WITH (FORCE)")
         world.ask("CREATE DATABASE mirror")
         for statement in (text for text in BOOKS if text.startswith("CREATE")):
             world.ask(statement, database="mirror")

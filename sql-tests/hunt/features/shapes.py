@@ -10,7 +10,7 @@ import copies
 from cluster import DATABASE, Database
 from faults import expect_equal
 from feature import Feature, Sql
-from stream import PEEK, Message
+from stream import PEEK, Message, make_slot
 from world import World
 
 NAME = "shapes"
@@ -40,7 +40,7 @@ def is_finished(xid: int, snapshot: str) -> bool:
 
 def check_filter(world: World) -> None:
     if len(world.moments) == 1:
-        world.ask(f"SELECT pg_create_logical_replication_slot('{NAME}', 'pgoutput')", "42710")
+        make_slot(world, NAME)
         return
     messages, xid, writers = world.ask(PEEK.format(NAME)), 0, dict[str, int]()
     for message in (Message(data) for _, data in messages):
