@@ -129,8 +129,8 @@ async fn write(services: &DdlServices, running: &Running, is_first: bool) -> Res
         match write_once(services, running, &plan, is_first).await {
             Err(e) if e.state == SqlState::SNAPSHOT_TOO_OLD && plan.previous.is_empty() => {
                 return Err(e.with_hint(
-                    "A backup keeps its moment readable for backups.pin_max, unless a disk is nearly full or \
-                     gc.dropped_ttl removes a table from one of its shards.",
+                    "A backup keeps its moment readable for backups.pin_max, unless a disk is nearly full, \
+                     gc.dropped_ttl removes a table from one of its shards, or one of them is lost and given up.",
                 ));
             }
             Err(e) if e.state == SqlState::SNAPSHOT_TOO_OLD => begin_chain(services, running, plan).await?,
