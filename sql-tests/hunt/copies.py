@@ -81,7 +81,8 @@ def check_restored_database(world: World, moment: Moment) -> None:
 
 def check_restored_table(world: World, moment: Moment, table: str, source: str) -> None:
     restore = f"RESTORE TABLE {table} FROM {source} AS OF SYSTEM TIME '{moment.time}' INTO saved"
-    if world.do(Sql(restore, "", as_root=True)) or world.ask("SELECT FROM pg_class WHERE relname = 'saved'"):
+    sql = Sql(restore, "", as_root=True, needs_its_moment=source == "SYSTEM")
+    if world.do(sql) or world.ask("SELECT FROM pg_class WHERE relname = 'saved'"):
         found = world.patiently("restored table", lambda db: rows(db, "saved"))
         expect_equal("restored table", {table: moment.state[table]}, {table: found})
         world.patiently("restored indexes", lambda db: check_indexes(db, ["saved"]))

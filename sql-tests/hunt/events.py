@@ -197,6 +197,7 @@ def give_up(turn: Round, world: World) -> None:
         tell_jobs(world, "PAUSE")
         clients.stop()
         cluster.kill(asia)
+        world.has_replaced_shards = True
         if "cancel that job" in (answer := cluster.attempt(*recover).stdout):
             tell_jobs(world, "CANCEL")
         answer += cluster.command(*recover)

@@ -33,6 +33,8 @@ class Sql:
     insists: bool = False
     # The SQLSTATE by which such a repetition learns that an earlier attempt has taken effect.
     if_repeated: str = ""
+    # Its job reads the rows of one fixed moment, which a shard that replaces a lost one does not have.
+    needs_its_moment: bool = False
 
     @property
     def for_postgres(self) -> str:

@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING, Any, TypeVar
 
 import psycopg
 from cluster import DATABASE, OWNER, PATIENCE_SECONDS, SECOND_POSTGRES, Cluster, Database
-from faults import IN_DOUBT, PASSING, REFUSALS, UNSUPPORTED, Fault, State, described, expect_equal, sqlstate
+from faults import IN_DOUBT, PASSING, REFUSALS, TOO_OLD, UNSUPPORTED, Fault, State, described, expect_equal, sqlstate
 from feature import Feature, Sql, features
 from pairs.pair import run, until
 from replay import Outcome, Transaction
@@ -85,6 +85,8 @@ class World:
         self.replaced: set[str] = set()
         self.has_met_a_job = False
         self.has_changed_roles = False
+        # The event has begun to replace lost shards by ones without a past.
+        self.has_replaced_shards = False
 
     def new_folder(self, name: str) -> Path:
         (self.folder / name).mkdir()
@@ -196,6 +198,8 @@ class World:
                 break
             if state in (UNSUPPORTED, *sql.refusals):
                 self.declined += 1
+                return False
+            if state == TOO_OLD and sql.needs_its_moment and self.has_replaced_shards:
                 return False
             if state.startswith(REFUSALS) and sql.for_postgres:
                 transaction.outcome, transaction.error = Outcome.REFUSED, described(error)

@@ -19,7 +19,7 @@ def restore_a_table(world: World) -> None:
 def back_up_in_full(world: World) -> None:
     folder = world.cluster.folder / f"full{len(world.log)}"
     folder.mkdir()
-    if world.do(Sql(f"BACKUP INTO 'file://{folder}'", "", as_root=True)):
+    if world.do(Sql(f"BACKUP INTO 'file://{folder}'", "", as_root=True, needs_its_moment=True)):
         world.ask(f"CHECK BACKUP IN 'file://{folder}'")
 
 
