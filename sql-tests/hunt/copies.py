@@ -4,9 +4,11 @@ import subprocess
 from collections import Counter
 from collections.abc import Sequence
 from contextlib import suppress
+from time import monotonic, sleep
 
-from cluster import DATABASE, Database, connect
-from faults import Fault, State, expect_equal
+import psycopg
+from cluster import DATABASE, PATIENCE_SECONDS, Database, connect
+from faults import Fault, State, described, expect_equal
 from feature import Sql
 from pairs.pair import until
 from shop import OURS, RELATIONS, SCHEMA, TABLES, TENANTS
@@ -117,9 +119,34 @@ def check_dump(world: World) -> None:
         check_by_definitions(world, "dump", target)
 
 
+def await_frontier(world: World) -> None:
+    """Waits until the standby has reached the present, or says that it has stopped. Its frontier must keep moving.
+
+    Under `small`, each round after a load scans whole shards in pages of a few rows, so catching up may take minutes.
+    """
+    if not (standby := world.standby):
+        return
+    is_over = f"frontier >= '{world.now()}' OR state IN ('forked', 'lost')"
+    query = f"SELECT {is_over}, frontier, concat_ws(', ', state, 'lag ' || lag, held_by) FROM meridian.standby"
+    reached, moved, status = None, monotonic(), ""
+    while monotonic() < moved + PATIENCE_SECONDS:
+        try:
+            with standby.connect(database="defaultdb") as db:
+                [(is_done, frontier, status)] = db.execute(query)
+            if is_done:
+                return
+            if frontier != reached:
+                reached, moved = frontier, monotonic()
+        except psycopg.Error as error:
+            status = described(error)
+        sleep(0.2)
+    raise Fault("standby", f"its frontier has stood at {reached} for {PATIENCE_SECONDS} s: {status}")
+
+
 def check_standby(world: World) -> None:
     if not (standby := world.standby):
         return
+    await_frontier(world)
     expected, found = world.moments[-1].state, list[State]([{}])
 
     def has_caught_up() -> bool:

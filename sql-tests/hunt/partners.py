@@ -19,7 +19,7 @@ from pathlib import Path
 import copies
 import psycopg
 from cluster import OUTSIDE, PATIENCE_SECONDS, Cluster
-from faults import Fault, described, expect_equal, sqlstate
+from faults import Fault, described, difference, expect_equal, sqlstate
 from pairs.pair import until
 from servers.meridian import SQL
 from world import World
@@ -65,16 +65,23 @@ class Follower:
     reasons: str
     begin_anew: Callable[[], object]
 
+    def difference(self) -> str:
+        expected, found = ({table: ids(site, table) for table in self.tables} for site in (self.source, self.cluster))
+        return difference(expected, found)
+
     def is_equal(self) -> bool:
-        return all(ids(self.cluster, table) == ids(self.source, table) for table in self.tables)
+        return not self.difference()
 
     def outcome(self, may_stop: bool) -> str | None:
         """None once it equals its source, or else its lasting reason."""
         end, reasons, since = time.monotonic() + PATIENCE_SECONDS, list[str](), 0.0
+        differences = ""
         while time.monotonic() < end:
-            with suppress(psycopg.Error):
-                if self.is_equal():
+            try:
+                if not (differences := self.difference()):
                     return None
+            except psycopg.Error as error:
+                differences = f" {described(error)}"
             now = []
             with suppress(psycopg.Error):
                 now = list(lines(self.cluster, self.reasons))
@@ -83,7 +90,7 @@ class Follower:
             if may_stop and reasons and time.monotonic() - since > LASTING_SECONDS:
                 return reasons[0]
             time.sleep(0.5)
-        raise Fault(self.name, f"it differs from its source, and says {reasons or 'nothing'}")
+        raise Fault(self.name, f"it differs from its source, and says {reasons or 'nothing'}:{differences}")
 
 
 class Partners:
@@ -166,6 +173,7 @@ class Partners:
             reasons = "SELECT state FROM meridian.standby WHERE state IN ('forked', 'lost')"
             followers.append(Follower("standby", world.standby, world.cluster, TABLES, reasons, self.rejoin))
         self.write()
+        copies.await_frontier(world)
         for follower in followers:
             if reason := follower.outcome(may_have_forked):
                 world.note(f"the {follower.name} has stopped: {reason}")

@@ -198,6 +198,7 @@ def play(plan: Plan, port: int, postgres_port: int, folder: Path) -> Result:
             folder.mkdir(parents=True, exist_ok=True)
             plan.save(folder / "plan.json")
             (folder / "history").write_text("\n".join([*world.log, result.details, ""]))
-            for log in world.folder.glob("node*.log"):
-                shutil.copy(log, folder)
+            for prefix, site in ("", world.cluster), ("standby-", world.standby):
+                for log in site.folder.glob("node*.log") if site else ():
+                    shutil.copy(log, folder / f"{prefix}{log.name}")
     return result
