@@ -52,8 +52,14 @@ async fn advisory_locks_hold_between_nodes_and_end_with_theirs() {
     let second = waits.await.unwrap().unwrap();
     second.batch_execute("INSERT INTO log VALUES ('second')").await.unwrap();
     let late = tokio::spawn(async move {
-        let late = holder.batch_execute("INSERT INTO log VALUES ('late')").await;
-        (late, holder)
+        // The node refuses everything until it has heard its time masters again.
+        for _ in 0..300 {
+            match holder.batch_execute("INSERT INTO log VALUES ('late')").await {
+                Err(error) if code(&error) == "57P03" => tokio::time::sleep(Duration::from_millis(100)).await,
+                late => return (late, holder),
+            }
+        }
+        panic!("the node does not serve again");
     });
     cluster.signal(1, "CONT");
     let (late, holder) = late.await.unwrap();
