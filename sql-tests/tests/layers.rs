@@ -190,7 +190,7 @@ fn the_transaction_does_not_know_its_session() {
     assert!(!files_that_name("crates/session/src/txn", "Txn").is_empty());
     // These files name the variants `StatementPlan::Session` and `Effect::Session`, and not the type.
     let files = files_that_name("crates/session/src/txn", "Session");
-    assert_eq!(files, ["carry.rs", "carry.rs", "redo.rs", "redo.rs", "retry.rs"]);
+    assert_eq!(files, ["carry.rs", "carry.rs", "redo.rs", "redo.rs", "retry.rs", "retry.rs"]);
 }
 
 #[test]

@@ -22,6 +22,7 @@ pub(crate) mod rows;
 pub(crate) mod running;
 pub(crate) mod statement;
 pub(crate) mod step_kind;
+pub(crate) mod unlocked_reads;
 mod waiting;
 
 use std::ops::Range;

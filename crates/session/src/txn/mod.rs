@@ -15,7 +15,7 @@ mod scaffolds;
 pub(crate) mod state;
 pub(crate) mod store;
 pub(crate) mod turns;
-mod unlocked_reads;
+pub(crate) mod unlocked_reads;
 mod writes;
 
 use std::sync::Arc;

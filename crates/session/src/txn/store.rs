@@ -279,6 +279,6 @@ impl Txn {
 }
 
 /// A row read without a lock may have changed since.
-pub(super) fn reads_without_locks() -> SqlError {
+pub(crate) fn reads_without_locks() -> SqlError {
     sql_error(KvError::Retry { reason: RetryReason::LocksLost })
 }
