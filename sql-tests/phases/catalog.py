@@ -142,6 +142,7 @@ def scripts(server: Path) -> Iterator[Phase]:
     yield Phase("the hunt's own tests", CI, own_tests, 0.2)
     yield in_ci(drill("losses of power", "power --port $port --losses 3", 0.8))
     yield in_ci(drill("flipped bits", "bits 20000 3", 0.6))
+    yield in_ci(drill("the oldest glibc", "glibc", 0.1))
     yield in_ci(drill("tutorial", "tutorial", 0.4, ["docs/start/tutorial.md"]))
 
     yield Phase("build of 0.5", DRILLS, "sql-tests/release-before", SPARE)

@@ -189,6 +189,30 @@ pub(super) fn acosh_with(a: &[Datum], f: fn(f64) -> f64) -> Result<Datum> {
     if x < 1.0 { Err(out_of_range()) } else { Ok(Datum::Float8(inverse_hyperbolic(x, f))) }
 }
 
+/// The library's formula, which indexes have stored. The library itself would call the `hypot` of glibc 2.35, which RHEL 9
+/// lacks, and whose last bit depends on the processor.
+fn asinh(x: f64) -> f64 {
+    let (size, inverse) = (x.abs(), 1.0 / x.abs());
+    (size + size / (unit_hypotenuse(inverse) + inverse)).ln_1p().copysign(x)
+}
+
+/// The root of `1 + leg²`, corrected as in Borges, "An Improved Algorithm for hypot(a,b)", 2019.
+fn unit_hypotenuse(leg: f64) -> f64 {
+    let (long, short) = if leg < 1.0 { (1.0, leg) } else { (leg, 1.0) };
+    if short <= long * (f64::EPSILON / 4.0) {
+        return long + short;
+    }
+    let root = (long * long + short * short).sqrt();
+    let excess = if root <= 2.0 * short {
+        let gap = root - short;
+        long * (2.0 * gap - long) + (gap - 2.0 * (long - short)) * gap
+    } else {
+        let gap = root - long;
+        2.0 * gap * (long - 2.0 * short) + ((4.0 * gap - short) * short + gap * gap)
+    };
+    root - excess / (2.0 * root)
+}
+
 /// The library's formula loses digits near 1.
 fn acosh(x: f64) -> f64 {
     let t = x - 1.0;
@@ -261,7 +285,7 @@ pub(super) const FUNCTIONS: &[FunctionDef] = &[
     def("sinh", &[Float8], Float8, |_, a| plain(a, f64::sinh)),
     def("cosh", &[Float8], Float8, |_, a| plain(a, f64::cosh)),
     def("tanh", &[Float8], Float8, |_, a| plain(a, f64::tanh)),
-    def("asinh", &[Float8], Float8, |_, a| plain(a, |x| inverse_hyperbolic(x, f64::asinh))),
+    def("asinh", &[Float8], Float8, |_, a| plain(a, |x| inverse_hyperbolic(x, asinh))),
     def("acosh", &[Float8], Float8, |_, a| acosh_with(a, acosh)),
     def("atanh", &[Float8], Float8, |_, a| inverse(a, atanh)),
     def("sind", &[Float8], Float8, |_, a| trigonometric(a, degrees::sine)),
