@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use meridian_datum::{CastContext, DataType, Result, SqlError, SqlState, lookup_aggregate};
 
+use super::builtin::drop_unused_arguments;
 use super::expr::{Clause, Cx, negate, position};
 use super::func::CallSyntax;
 use super::json::makes_json;
@@ -244,6 +245,10 @@ impl Binder<'_> {
         }
         replace_keys(&mut e, keys);
         let is_ungrouped = |col: ColId| own.contains(col) && !allowed.contains(col);
+        if e.cols().iter().any(is_ungrouped) {
+            // `pg_typeof` needs no value of an ungrouped column, and stored views have such calls.
+            drop_unused_arguments(&mut e, &|argument| argument.cols().iter().any(is_ungrouped));
+        }
         if !e.cols().iter().any(is_ungrouped) {
             return Ok(e);
         }

@@ -9,6 +9,7 @@ use meridian_datum::{
 
 use super::Binder;
 use crate::expr::Expr;
+use crate::same::same_expr;
 
 /// `pg_column_size` of a value whose type has one size; `None` for other calls.
 pub(super) fn fixed_size(name: &str, args: &[Expr]) -> Option<Expr> {
@@ -66,20 +67,39 @@ fn subscripts(_: &EvalContext, a: &[Datum]) -> Result<Datum> {
     Ok(Datum::Array(Arc::new(ArrayValue::new(DataType::Int4, all))))
 }
 
+/// Undoes [`Binder::after_computing`] at any depth, for the arguments that `is_dropped` chooses.
+pub(super) fn drop_unused_arguments(e: &mut Expr, is_dropped: &dyn Fn(&Expr) -> bool) {
+    if let Expr::Unplanned(query) = e {
+        query.rel.for_each_expr_mut(&mut |inner| drop_unused_arguments(inner, is_dropped));
+    }
+    e.for_each_child_mut(&mut |child| drop_unused_arguments(child, is_dropped));
+    if let Expr::Case { branches, otherwise, .. } = e
+        && let [(Expr::IsNull { input, .. }, answer)] = branches.as_slice()
+        && matches!(&**input, Expr::Call { function, .. } if function.def.name == "num_nulls")
+        && same_expr(answer, otherwise)
+        && is_dropped(input)
+    {
+        *e = answer.clone();
+    }
+}
+
 impl Binder<'_> {
-    /// `pg_typeof` of a value with this type. The value is computed for its effects and errors, except in stored SQL,
-    /// where earlier releases have accepted any argument, such as a column that is not grouped.
+    /// `pg_typeof` of a value with this type.
     pub(super) fn typeof_call(&mut self, value: Expr, oid: u32) -> Result<Expr> {
-        let ty = Expr::Const(Datum::Int(i64::from(oid)), DataType::RegType);
-        let is_stored = self.findings.is_some() || self.resolver.reads_stored_text();
-        if is_stored || (value.is_total() && value.may_drop()) {
-            return Ok(ty);
+        self.after_computing(value, Expr::Const(Datum::Int(i64::from(oid)), DataType::RegType))
+    }
+
+    /// A call whose `answer` follows from the type of its argument. The argument is computed for its effects and errors.
+    pub(super) fn after_computing(&mut self, argument: Expr, answer: Expr) -> Result<Expr> {
+        // A tree that is bound to be printed never runs, and the printer must not find the call below among its choices.
+        if self.findings.is_some() || (argument.is_total() && argument.may_drop()) {
+            return Ok(answer);
         }
         // Unlike IS NULL, a call computes all fields of a row.
-        let value = self.settle(value)?;
-        let nulls = self.call(lookup_function("num_nulls", &[value.ty()])?, vec![value], 0)?;
-        let branches = vec![(Expr::IsNull { input: Box::new(nulls), negated: false }, ty.clone())];
-        Ok(Expr::Case { branches, otherwise: Box::new(ty), ty: DataType::RegType })
+        let argument = self.settle(argument)?;
+        let nulls = self.call(lookup_function("num_nulls", &[argument.ty()])?, vec![argument], 0)?;
+        let branches = vec![(Expr::IsNull { input: Box::new(nulls), negated: false }, answer.clone())];
+        Ok(Expr::Case { branches, ty: answer.ty(), otherwise: Box::new(answer) })
     }
 
     /// `num_nulls(VARIADIC array)` and `num_nonnulls(VARIADIC array)`; `None` for other names.

@@ -304,7 +304,8 @@ impl Binder<'_> {
             return self.typeof_call(value.clone(), value.ty().oid());
         }
         if let ("pg_collation_for", [value]) = (name, args.as_slice()) {
-            return self.collation_for(value);
+            let collation = self.collation_for(value)?;
+            return self.after_computing(value.clone(), collation);
         }
         if let Some(size) = super::builtin::fixed_size(name, &args) {
             return Ok(size);

@@ -12,6 +12,7 @@ use meridian_datum::{EvalContext, Result, SqlError, SqlState, TimeZone};
 use meridian_types::Gate;
 use sqlparser::ast;
 
+use super::builtin::drop_unused_arguments;
 use super::definition::{Definition, definition_of};
 use super::expr::{Clause, Cx, position};
 use super::virtual_column::VirtualColumns;
@@ -33,7 +34,11 @@ impl Binder<'_> {
             _ => self.typed_expr(e, &mut cx),
         };
         self.nesting.in_definition = outer;
-        let bound = bound?;
+        let mut bound = bound?;
+        if self.resolver.is_in_definition && clause != Clause::Check {
+            // An entry must be computed again to be deleted, and a stored `pg_typeof` may have any argument.
+            drop_unused_arguments(&mut bound, &|_| true);
+        }
         if bound.has_subquery() {
             let message = format!("cannot use subquery in {}", noun(clause));
             return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message).at(position(e)));
@@ -61,7 +66,9 @@ impl Binder<'_> {
     fn generated_by(&mut self, e: &ast::Expr, column: &NewColumn, d: &Definition) -> Result<Expr> {
         let cols = self.draft.new_cols(d.columns.len());
         let scope = self.collated_row(d, &cols);
-        let bound = self.expr(e, &mut Cx::new(&scope, Clause::Generated))?;
+        let mut bound = self.expr(e, &mut Cx::new(&scope, Clause::Generated))?;
+        // A stored `pg_typeof` may have an argument that needs a session, which some writers lack.
+        drop_unused_arguments(&mut bound, &|_| true);
         let from = bound.ty();
         let assigned = self.assign(bound, &column.name, &column.ty, position(e)).map_err(|e| {
             if e.state != SqlState::DATATYPE_MISMATCH {

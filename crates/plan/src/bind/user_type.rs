@@ -136,9 +136,9 @@ impl Binder<'_> {
         let array = DataType::array(ty.clone());
         let range = Datum::Array(Arc::new(ArrayValue::new(ty.clone(), all.clone())));
         match (name, args.len()) {
-            ("enum_first", _) => Ok(constant(all.first())),
-            ("enum_last", _) => Ok(constant(all.last())),
-            (_, 1) => Ok(Expr::Const(range, array)),
+            ("enum_first", _) => self.after_computing(args[0].clone(), constant(all.first())),
+            ("enum_last", _) => self.after_computing(args[0].clone(), constant(all.last())),
+            (_, 1) => self.after_computing(args[0].clone(), Expr::Const(range, array)),
             _ => {
                 let arg_types = vec![ty.clone(), ty.clone(), array.clone()];
                 let function = ResolvedFunction { def: &ENUM_RANGE, arg_types, result_type: array.clone() };
