@@ -225,7 +225,7 @@ impl ContextReads {
         let is_text = |ty: &DataType| ty.element().as_ref().unwrap_or(ty).is_string();
         if is_text(to) {
             Self::of_output(from)
-        } else if is_text(from) {
+        } else if is_text(from) || *from == DataType::Unknown {
             Self::of_input(to)
         } else if from.of_values().same_type(&to.of_values()) || *from == DataType::Record {
             Self::NONE

@@ -3,6 +3,7 @@
 use meridian_datum::{CastContext, DataType, Result};
 
 use super::Binder;
+use super::domain::{has_elements_with_units, read_with_units};
 use crate::PlanContext;
 use crate::expr::Expr;
 use crate::lower::Lowerer;
@@ -62,13 +63,9 @@ impl Binder<'_> {
                 self.printed_value(value, 0)?
             };
             value = match to.base() {
-                // As for a literal, the fields of an interval type tell what a bare number counts.
-                to @ DataType::Rounded(..) => Expr::Cast {
-                    input: Box::new(text),
-                    from: DataType::Unknown,
-                    to,
-                    context: CastContext::Assignment,
-                },
+                base if matches!(base, DataType::Rounded(..)) || has_elements_with_units(to) => {
+                    read_with_units(text, base)
+                }
                 // The length is left to the assignment below, because an explicit cast would cut the value.
                 to => self.built_in_cast(text, &to.without_modifier(), CastContext::Explicit, 0)?,
             };

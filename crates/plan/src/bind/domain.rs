@@ -6,7 +6,9 @@
 use std::sync::Arc;
 
 use meridian_catalog::{DomainCheck, Object, ObjectId};
-use meridian_datum::{CastContext, DataType, Datum, Field, Result, SqlError, TimeType, UserType, parse_text};
+use meridian_datum::{
+    CastContext, DataType, Datum, Field, Result, SqlError, TimeType, TypeCategory, UserType, parse_text,
+};
 use sqlparser::ast;
 
 use super::expr::{Clause, Cx};
@@ -35,10 +37,21 @@ pub(super) fn type_of_empty(array: &ast::Array, to: &DataType) -> Option<DataTyp
     (array.elem.is_empty() && is_flat).then_some(base)
 }
 
-/// `true` for an array of a domain such as `interval hour`, whose fields tell what a bare number in a literal counts.
-/// The fields of a plain `interval hour[]` apply only after its elements are read.
-fn has_elements_with_units(ty: &DataType) -> bool {
-    matches!(ty, DataType::Array(element) if matches!(element.base(), DataType::Rounded(TimeType::IntervalOf(_), _)))
+/// `true` for an array of a domain such as `interval hour`, whose fields tell what a bare number in a text counts. The
+/// fields of a plain `interval hour[]` apply only after its elements are read.
+pub(super) fn has_elements_with_units(ty: &DataType) -> bool {
+    match ty {
+        DataType::Array(element) if ty.is_domain() => {
+            let innermost = std::iter::successors(Some(element.base()), DataType::element).last();
+            matches!(innermost, Some(DataType::Rounded(TimeType::IntervalOf(_), _)))
+        }
+        _ => array_beneath(ty).is_some_and(|array| has_elements_with_units(&array)),
+    }
+}
+
+/// Reads a computed text like a literal of the type `to`, whose fields of an interval tell what a bare number counts.
+pub(super) fn read_with_units(text: Expr, to: DataType) -> Expr {
+    Expr::Cast { input: Box::new(text), from: DataType::Unknown, to, context: CastContext::Assignment }
 }
 
 impl Binder<'_> {
@@ -58,6 +71,14 @@ impl Binder<'_> {
                 let settings = self.resolver.printers_settings(&base);
                 let value = parse_text(settings.as_ref().unwrap_or(self.ctx.eval), &text, &base).at(at)?;
                 Expr::Const(value, base.without_modifier())
+            }
+            // The entries of an existing index were computed without the units. A new index refuses this cast of a column.
+            text if context == CastContext::Explicit
+                && text.ty().category() == TypeCategory::String
+                && has_elements_with_units(to)
+                && (!self.nesting.in_definition || text.as_const().is_some()) =>
+            {
+                read_with_units(self.built_in_cast(text, &DataType::Text, context, at)?, base.clone())
             }
             other => other,
         };

@@ -47,6 +47,8 @@ impl Validator<'_> {
             Expr::Call { function, args } => {
                 args.iter().zip(&function.arg_types).try_for_each(|(arg, ty)| operand(arg, ty))
             }
+            // Such a cast reads a text like a literal.
+            Expr::Cast { input, from: DataType::Unknown, .. } => operand(input, &DataType::Text),
             Expr::Cast { input, from, .. } => operand(input, from),
             Expr::And(parts) | Expr::Or(parts) => parts.iter().try_for_each(|e| operand(e, &DataType::Bool)),
             Expr::Not(input) | Expr::IsBool { input, .. } => operand(input, &DataType::Bool),
