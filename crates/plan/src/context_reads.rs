@@ -159,7 +159,7 @@ impl ContextReads {
 
     /// What a call reads, whatever its volatility and its types: the abbreviation of a zone, or the version. A version
     /// that only decides about an error does not count.
-    fn despite_label(name: &str, args: &[Expr]) -> Self {
+    pub(crate) fn despite_label(name: &str, args: &[Expr]) -> Self {
         let is = |e: &Expr, ty: DataType| e.ty().base().same_type(&ty);
         let may_have =
             |e: &Expr, part: &str| constant_text(e).is_none_or(|text| text.to_lowercase().contains(part));
@@ -221,7 +221,8 @@ impl ContextReads {
         Self::of_output(ty).within(Self::ZONE)
     }
 
-    fn of_cast(from: &DataType, to: &DataType) -> Self {
+    /// The settings that a cast reads.
+    pub(crate) fn of_cast(from: &DataType, to: &DataType) -> Self {
         let is_text = |ty: &DataType| ty.element().as_ref().unwrap_or(ty).is_string();
         if is_text(to) {
             Self::of_output(from)

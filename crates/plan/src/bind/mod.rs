@@ -204,6 +204,8 @@ pub(crate) struct Binder<'a> {
     /// No function is inlined, so that the bound expression shows which ones it calls. Over grouping sets, the operands
     /// of AND, OR and NOT stay whole too.
     keeps_calls: bool,
+    /// No call or cast that reads a setting is folded, because the bound expression serves sessions with other settings.
+    keeps_setting_reads: bool,
     set_keys: load::SetKeys,
     /// Records what each syntax node resolves to. Set only for SQL that will be printed and stored.
     findings: Option<Box<Findings>>,
@@ -250,6 +252,7 @@ impl<'a> Binder<'a> {
             invoker: None,
             col_refs: Vec::new(),
             keeps_calls: false,
+            keeps_setting_reads: false,
             set_keys: load::SetKeys::Written,
             findings: None,
             only_defines: false,

@@ -400,7 +400,9 @@ impl Binder<'_> {
                 function.def.name,
                 "clock_timestamp" | "timeofday" | "uuidv7" | "uuid_generate_v1" | "uuid_generate_v1mc"
             );
-        if function.def.volatility == Volatility::Immutable && !function.def.is_costly() {
+        let is_kept = self.keeps_setting_reads
+            && !crate::ContextReads::despite_label(function.def.name, &cast).is_empty();
+        if function.def.volatility == Volatility::Immutable && !function.def.is_costly() && !is_kept {
             let constants: Option<Vec<Datum>> = cast.iter().map(|a| a.as_const().cloned()).collect();
             if let Some(values) = constants
                 && let Ok(v) = meridian_datum::fold(|| function.call(self.ctx.eval, &values))

@@ -10,9 +10,8 @@ use meridian_catalog::{ColumnDesc, ObjectId, PartitionKey, Reader, TableId, Tabl
 use meridian_datum::{Datum, Result};
 
 use super::Binder;
-use super::expr::Clause;
 use super::partition::{is_shared, row_id};
-use super::stored::bind_text;
+use super::stored::partition_key;
 use crate::expr::Expr;
 use crate::logical::Rel;
 use crate::modify::{Check, InsertSource, Modify, ModifyAction};
@@ -162,7 +161,7 @@ impl Binder<'_> {
         let snapshot = self.ctx.snapshot;
         let d = super::definition::definition_of(snapshot, root);
         let texts = table.partitioning.as_ref().map(|p| p.texts(table)).unwrap_or_default();
-        let keys = texts.iter().map(|text| bind_text(snapshot, &d, text, Clause::IndexExpression));
+        let keys = texts.iter().map(|text| partition_key(snapshot, &d, text));
         let keys = keys.collect::<Result<_>>()?;
         let map = self.partition_map(table)?;
         let wanted: Vec<usize> = match reached {

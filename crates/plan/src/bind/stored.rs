@@ -112,6 +112,15 @@ pub(super) fn bind_text(
     Binder::new(&ctx, text).load(text, None, |b, e| b.bind_stored(e, d, clause))
 }
 
+/// The key of a partitioned table, which each writer computes under its own settings, as the partitions' conditions.
+pub(super) fn partition_key(snapshot: &CatalogSnapshot, d: &Definition, text: &str) -> Result<Expr> {
+    let eval = EvalContext::new(TimeZone::Utc, 0, 0);
+    let ctx = PlanContext::fixed(snapshot, &eval);
+    let mut binder = Binder::new(&ctx, text);
+    binder.keeps_setting_reads = true;
+    binder.load(text, None, |b, e| b.bind_stored(e, d, Clause::IndexExpression))
+}
+
 /// The objects that the value of an index expression or a generated column depends on, also through the bodies of its
 /// functions, in order of id. `None` if writers can't compute it.
 pub(super) fn reached_by(snapshot: &CatalogSnapshot, d: &Definition, text: &str) -> Option<Vec<ObjectId>> {
@@ -298,8 +307,18 @@ pub fn published_rows(snapshot: &CatalogSnapshot, table: &TableRef, filter: &Sql
 }
 
 /// The validated checks of a table over its row, in which columns are ordinals. One that needs a session is left out.
+///
+/// Each row has met them under its writer's settings. So a part that may read one, such as a user's function, stays a
+/// call, which proves nothing.
 pub(crate) fn proven_checks(snapshot: &CatalogSnapshot, table: &TableDesc) -> Vec<Expr> {
     let d = definition_of(snapshot, table);
     let checks = table.checks.iter().filter(|check| check.validated);
-    checks.filter_map(|check| bind_text(snapshot, &d, &check.expr, Clause::Check).ok()).collect()
+    let eval = EvalContext::new(TimeZone::Utc, 0, 0);
+    let ctx = PlanContext::fixed(snapshot, &eval);
+    let bind = |text: &str| {
+        let mut binder = Binder::new(&ctx, text);
+        (binder.keeps_calls, binder.keeps_setting_reads) = (true, true);
+        binder.load(text, None, |b, e| b.bind_stored(e, &d, Clause::Check))
+    };
+    checks.filter_map(|check| bind(&check.expr).ok()).collect()
 }

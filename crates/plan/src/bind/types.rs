@@ -155,6 +155,7 @@ impl Binder<'_> {
         let immutable = is_immutable_cast(&from, to);
         if immutable
             && let Expr::Const(value, _) = &expr
+            && (!self.keeps_setting_reads || crate::ContextReads::of_cast(&from, to).is_empty())
             && (self.binds_definition() || !is_unstable_cast(&from, to))
             && let Ok(v) = meridian_datum::fold(|| cast(self.ctx.eval, value.clone(), &from, to, context))
         {

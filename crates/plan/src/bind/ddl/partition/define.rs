@@ -191,7 +191,10 @@ impl DdlBinder<'_> {
                     .at(position(e)));
             }
             let expression = self.index_expression(plain, d).map_err(|error| {
-                let message = error.message.replace("index expression", "partition key expression");
+                let message = error
+                    .message
+                    .replace("an index expression", "a partition key expression")
+                    .replace("index expression", "partition key expression");
                 SqlError::new(error.state, message).at(position(e))
             })?;
             let value = bind_text(self.ctx.snapshot, d, &expression.text, Clause::IndexExpression)?;
