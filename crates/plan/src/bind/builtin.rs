@@ -89,9 +89,9 @@ impl Binder<'_> {
         self.after_computing(value, Expr::Const(Datum::Int(i64::from(oid)), DataType::RegType))
     }
 
-    /// A call whose `answer` follows from the type of its argument. The argument is computed for its effects and errors.
+    /// A call whose `answer` follows from the type of its argument. The argument keeps its effects and errors.
     pub(super) fn after_computing(&mut self, argument: Expr, answer: Expr) -> Result<Expr> {
-        // A tree that is bound to be printed never runs, and the printer must not find the call below among its choices.
+        // A tree that is bound to be printed never runs, and the call below would mislead the printer.
         if self.findings.is_some() || (argument.is_total() && argument.may_drop()) {
             return Ok(answer);
         }

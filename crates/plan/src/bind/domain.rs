@@ -72,7 +72,7 @@ impl Binder<'_> {
                 let value = parse_text(settings.as_ref().unwrap_or(self.ctx.eval), &text, &base).at(at)?;
                 Expr::Const(value, base.without_modifier())
             }
-            // The entries of an existing index were computed without the units. A new index refuses this cast of a column.
+            // Existing indexes have entries without the units. A new one refuses this cast of a column.
             text if context == CastContext::Explicit
                 && text.ty().category() == TypeCategory::String
                 && has_elements_with_units(to)

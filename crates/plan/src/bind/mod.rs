@@ -204,7 +204,7 @@ pub(crate) struct Binder<'a> {
     /// No function is inlined, so that the bound expression shows which ones it calls. Over grouping sets, the operands
     /// of AND, OR and NOT stay whole too.
     keeps_calls: bool,
-    /// No call or cast that reads a setting is folded, because the bound expression serves sessions with other settings.
+    /// No call or cast that reads a setting is folded, because the expression serves other sessions.
     keeps_setting_reads: bool,
     set_keys: load::SetKeys,
     /// Records what each syntax node resolves to. Set only for SQL that will be printed and stored.
