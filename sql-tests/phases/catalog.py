@@ -236,6 +236,8 @@ def scripts(server: Path) -> Iterator[Phase]:
     yield drill("backups in Azure by a signature", "azure signature", ALL_CORES)
     for system in ("bookworm", "trixie", "bookworm libclang1-19", "trixie libclang1-19"):
         yield Phase(f"setup on a bare {system}", DRILLS, f"sql-tests/drills/bare-debian {system}", ALL_CORES)
+    emulated = drill("SQL files and earlier releases' data on ARM", "arm", ALL_CORES)
+    yield replace(emulated, programs=[server, server.with_name("slt")])
     yield drill("the image's trial database", "trial", ALL_CORES)
     yield drill("Compose", "compose", ALL_CORES)
     yield drill("Kubernetes", "kubernetes", ALL_CORES)
