@@ -285,8 +285,7 @@ async fn a_retry_closes_the_portals_that_the_protocol_has_closed() {
                 assert!(world.kv.wound(session.attempt_id().unwrap()));
             }
             session.simple_query("commit", &mut sink).await.unwrap();
-            // A portal may compute one row ahead.
-            let log = run_block(&mut session, "select id from log where id <> 2 order by id").await;
+            let log = run_block(&mut session, "select id from log order by id").await;
             assert!(log.starts_with("[id]\n0\n1\nSELECT 2"), "{closer} of {portal:?}, {loses}: {log}");
         }
     }

@@ -333,7 +333,7 @@ impl Session {
             self.advance(&statement, Feed::Portal { running, is_forward: true }, limit, form, sink).await?;
         // PostgreSQL does not look ahead: the portal is suspended even when no row is left.
         if sent == limit {
-            if is_first && running.reliance.is_some() {
+            if is_first {
                 self.serve(pin!(running.end_reliance_if_done())).await?;
             }
             self.client.clock.row_count = sent;

@@ -8,9 +8,9 @@ use std::sync::Arc;
 use meridian_datum::{Batch, Datum, SqlError};
 use meridian_exec::routine::{Cursor, Postponed, only_forward};
 use meridian_exec::{CursorPlace, Execution, Source, Statement, Tape, is_retry};
-use meridian_plan::StatementPlan;
 use meridian_plan::routine::KEY_COLUMN;
 use meridian_plan::session::FetchDirection;
+use meridian_plan::{Expr, Operator, Plan, StatementPlan};
 use meridian_services::reliances::registry::Reliance;
 use meridian_tuning::tunable;
 
@@ -77,6 +77,19 @@ pub(super) fn batch_of(
         })?;
     }
     Ok(batch)
+}
+
+/// `true` if a query has made all of its calls when it gives its first row.
+fn calls_before_first_row(plan: &Plan) -> bool {
+    match &plan.op {
+        Operator::Values { rows } => rows.len() == 1,
+        Operator::TableFunction(_) => true,
+        Operator::Project { input, exprs } if !exprs.iter().any(Expr::has_effects) => {
+            calls_before_first_row(input)
+        }
+        Operator::Project { input, .. } => matches!(&input.op, Operator::Values { rows } if rows.len() == 1),
+        _ => false,
+    }
 }
 
 impl Running {
@@ -295,9 +308,14 @@ impl Running {
     }
 
     /// Ends a first fetch. Drivers fetch one row to get a lone result and never come back, so this finds the end of a
-    /// function's call. A query that locks rows is not read ahead, because that could wait.
+    /// function's call. A query that locks rows is not read ahead, because that could wait. Nor is one whose next
+    /// row would make calls. It does not matter whether there is a reliance, which a replay may lack.
     pub(crate) async fn end_reliance_if_done(&mut self) -> Result<(), SqlError> {
-        if self.statement.planned.writes_by_calls && self.tape.count() == 1 && !self.has_calls_left() {
+        let planned = &self.statement.planned;
+        let has_called_all =
+            matches!(&planned.plan, StatementPlan::Query(plan) if calls_before_first_row(plan));
+        let may_read_ahead = planned.writes_by_calls && (self.waiting.is_some() || has_called_all);
+        if may_read_ahead && self.tape.count() == 1 && !self.has_calls_left() {
             self.keep_batch().await?;
         }
         if !self.is_reading() && !self.has_calls_left() {
