@@ -165,7 +165,7 @@ pub(crate) struct Txn {
     /// See [`ReadWriteOptions::has_session`].
     has_session: bool,
     /// Shows its waits as those of the job that has begun it.
-    _job: Option<JobTxn>,
+    job: Option<JobTxn>,
     /// The current statement has met a deadlock, and wounds after all.
     is_deadlocked: AtomicBool,
     pub(crate) voting: votes::Voting,
@@ -223,7 +223,7 @@ impl Txn {
             keeps_age,
             is_patient,
             has_session: options.has_session,
-            _job: id.and_then(JobTxn::of),
+            job: id.and_then(JobTxn::of),
             is_deadlocked: AtomicBool::new(false),
             voting,
             series: Series::default(),

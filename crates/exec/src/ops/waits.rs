@@ -2,7 +2,7 @@
 //!
 //! | a deadlock has a wait for | what ends it |
 //! |---|---|
-//! | rows alone | the older transaction wounds a younger one (`kv::deadlock`) |
+//! | rows and jobs alone | the older transaction wounds a younger one (`kv::deadlock`) |
 //! | a table or a schema change | the waiter passes those that are [behind](sessions_behind) it |
 //! | an advisory lock | one of the sessions that wait for such a lock is the [victim](is_victim), and gets 40P01 |
 

@@ -25,6 +25,9 @@ pub(super) struct Nodes {
     hanging: Mutex<Option<NodeId>>,
     /// Has just restarted.
     pub(super) settling: Mutex<Option<NodeId>>,
+    /// Every node reports these.
+    pub(super) waits: Mutex<Vec<(TxnId, TxnId)>>,
+    pub(super) sessions: Mutex<Vec<SessionStatus>>,
 }
 
 fn info(n: u32) -> NodeInfo {
@@ -95,11 +98,11 @@ impl NodeAdmin for Nodes {
     }
 
     async fn waits_for(&self, node: NodeId) -> Result<Vec<(TxnId, TxnId)>, KvError> {
-        self.check(node).map(|()| Vec::new())
+        self.check(node).map(|()| self.waits.lock().clone())
     }
 
     async fn sessions(&self, node: NodeId) -> Result<Vec<SessionStatus>, KvError> {
-        self.check(node).map(|()| Vec::new())
+        self.check(node).map(|()| self.sessions.lock().clone())
     }
 
     async fn signal_session(&self, node: NodeId, _session: u64, _signal: Signal) -> Result<bool, KvError> {
@@ -151,6 +154,8 @@ pub(super) async fn admin_of(count: u32) -> (Arc<Fake>, Gateway, Arc<Nodes>, Clu
         published: Mutex::default(),
         hanging: Mutex::default(),
         settling: Mutex::default(),
+        waits: Mutex::default(),
+        sessions: Mutex::default(),
     });
     let admin = ClusterAdmin::new(gateway.clone(), Arc::clone(&nodes) as _, Duration::from_secs(7));
     (fake, gateway, nodes, admin)

@@ -4,9 +4,11 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use meridian_kv_api::{Kv, KvError, KvTxn, Locking, ReadWriteOptions, Reads};
+use meridian_kv_api::{
+    JobWaits, Kv, KvError, KvTxn, Locking, ReadWriteOptions, Reads, SessionStatus, txn_name,
+};
 use meridian_shard::ShardError;
-use meridian_types::{ClusterVersion, Gate, Timestamp};
+use meridian_types::{ClusterVersion, Gate, Timestamp, TxnId};
 
 use super::fake::*;
 use crate::Gateway;
@@ -150,7 +152,7 @@ async fn transactions_of_a_node_whose_clock_is_less_sure_are_not_younger() {
 
 /// A read that wounds is sent again, and the fake answers that one at once.
 #[tokio::test(start_paused = true)]
-async fn a_long_wait_of_a_session_wounds_nobody_and_that_of_a_job_does() {
+async fn a_long_wait_of_a_session_wounds_nobody_and_that_of_an_unlisted_transaction_does() {
     for (has_session, reads) in [(true, Reads::Statement), (true, Reads::Proved), (false, Reads::Statement)] {
         let (fake, gateway, _nodes, _admin) = super::admin::admin_of(3).await;
         let known = ClusterVersion::default();
@@ -160,5 +162,39 @@ async fn a_long_wait_of_a_session_wounds_nobody_and_that_of_a_job_does() {
         fake.state.lock().waits.push("Read t");
         let read = tokio::time::timeout(Duration::from_secs(600), txn.get(k("b"), Locking::EXCLUSIVE)).await;
         assert_eq!(read.is_err(), has_session, "{reads:?}: {read:?}");
+    }
+}
+
+/// The job waits for a younger holder, which may wait for the job's client.
+#[tokio::test(start_paused = true)]
+async fn a_job_with_a_client_wounds_only_in_a_deadlock() {
+    for (has_client, is_cycle, wounds_within) in
+        [(true, true, Some(5)), (true, false, None), (false, true, Some(65))]
+    {
+        let (fake, gateway, nodes, _admin) = super::admin::admin_of(3).await;
+        let known = ClusterVersion::default();
+        known.learn(Gate::Replication6.version()).unwrap();
+        gateway.set_version(Arc::new(known));
+        let jobs = JobWaits::default();
+        let txn = jobs.watch(7, async { gateway.begin(ReadWriteOptions::default()) }).await;
+        txn.take_precedence();
+        let job = txn.id().unwrap();
+        let [holder, client] = [1, 2].map(|seq| TxnId { first_start: Timestamp::MAX, node: node(9), seq });
+        nodes.waits.lock().push((job, holder));
+        nodes.waits.lock().extend(is_cycle.then_some((holder, client)));
+        let work = jobs.statuses(node(1)).remove(0);
+        let job_id = work.job.filter(|_| has_client);
+        let session = SessionStatus {
+            id: 1,
+            txn: Some(txn_name(client)),
+            job: job_id,
+            job_txns: Vec::new(),
+            ..work.clone()
+        };
+        *nodes.sessions.lock() = vec![work, session];
+        fake.state.lock().waits.push("Read t");
+        let patience = Duration::from_secs(wounds_within.unwrap_or(600));
+        let read = tokio::time::timeout(patience, txn.get(k("b"), Locking::EXCLUSIVE)).await;
+        assert_eq!(read.is_ok(), wounds_within.is_some(), "{has_client}, {is_cycle}: {read:?}");
     }
 }

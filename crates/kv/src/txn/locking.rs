@@ -16,6 +16,7 @@ use tokio::time::Instant;
 
 use super::Txn;
 use crate::call::{Failure, Resend, Tries, error_of, is_final, unexpected};
+use crate::deadlock::Waiter;
 use crate::gateway::Core;
 use crate::ids::PRECEDENCE;
 use crate::read;
@@ -72,7 +73,12 @@ impl Txn {
         else {
             return std::future::pending().await;
         };
-        self.core.deadlock_of(txn.id, wait, self.waits_without_limit()).await;
+        let waiter = match &self.job {
+            _ if self.waits_without_limit() => Waiter::Session,
+            Some(_) if self.core.is_open(Gate::Replication6) => Waiter::Job,
+            _ => Waiter::Unlisted,
+        };
+        self.core.deadlock_of(txn.id, wait, waiter).await;
         self.is_deadlocked.store(true, Ordering::Relaxed);
     }
 

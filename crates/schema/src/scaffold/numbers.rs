@@ -17,7 +17,7 @@ use meridian_exec::table::lacks_numbers;
 use meridian_exec::{SequenceCall, is_retry, sql_error};
 use meridian_kv_api::{
     KvError, KvTxn, KvWrite, LockInfo, LockWait, Locking, ReadBound, ReadLock, ReadOnlyOptions,
-    ReadWriteOptions, Reads, ScanRequest,
+    ReadWriteOptions, Reads, ScanRequest, WaitsFor,
 };
 use meridian_tuning::tunable;
 use meridian_types::{Key, Span};
@@ -48,10 +48,28 @@ pub(super) struct Numbering {
     pub(super) lock_timeout: Option<Duration>,
 }
 
-/// `true` if the job has given up a row whose holder may be waiting for the block. Only the block's own transaction
-/// can wait for that row, because the search for deadlocks does not know that the block waits for its job.
+/// `true` if the job has given up a row whose holder may be waiting for the block. The job's transaction is younger than
+/// that holder and cannot wound it, so the block's own transaction must wait for the row.
 pub(super) fn is_held_up(error: &SqlError) -> bool {
     error.state == SqlState::DEADLOCK_DETECTED
+}
+
+/// `true` if a holder of one of the keys is the transaction `block`, or waits for it, directly or through others.
+fn waits_for(locks: &[LockInfo], keys: &[Key], block: &str) -> bool {
+    let mut edges = Vec::new();
+    for wanted in locks.iter().filter(|lock| !lock.granted) {
+        // Other waiters count too, because they may be ahead in the queue.
+        let others = locks.iter().filter(|other| other.txn != wanted.txn && wanted.conflicts(other));
+        edges.extend(others.map(|other| (wanted.txn.as_str(), other.txn.as_str())));
+    }
+    let behind = WaitsFor::new(edges).behind(block);
+    // The key-share lock of a foreign key lets the job pass.
+    let is_in_the_way = |held: &&LockInfo| {
+        held.granted
+            && (held.mode == "exclusive" || !held.keeps_key)
+            && keys.iter().any(|key| held.span().contains(key.as_bytes()))
+    };
+    locks.iter().filter(is_in_the_way).any(|held| held.txn == block || behind.contains(held.txn.as_str()))
 }
 
 /// Numbers the rows of one snapshot. The last stage goes on until a snapshot has no row without a number: an UPDATE may
@@ -208,14 +226,9 @@ impl Walk<'_> {
             return Err(sql_error(KvError::LockTimeout));
         }
         let locks = self.services.cluster.locks().await.unwrap_or_default();
-        let is_wanted = |held: &LockInfo| {
-            // A shared lock on a row is that of a foreign key, which lets the job pass.
-            (held.mode == "exclusive" && keys.iter().any(|key| held.span().contains(key.as_bytes())))
-                || locks.iter().any(|other| !other.granted && other.span().overlaps(&held.span()))
-        };
-        let mut of_block =
-            locks.iter().filter(|l| l.granted && Some(&l.txn) == self.numbering.block.as_ref());
-        if waited >= WAIT_MAX || of_block.any(is_wanted) {
+        if waited >= WAIT_MAX
+            || self.numbering.block.as_ref().is_some_and(|block| waits_for(&locks, keys, block))
+        {
             return Err(SqlError::new(SqlState::DEADLOCK_DETECTED, "deadlock detected"));
         }
         Ok(())
