@@ -1,5 +1,7 @@
 //! Row locks between sessions at different nodes: which waits for which, and queues of jobs.
 
+mod constraints;
+
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -77,6 +79,43 @@ async fn a_deadlock_through_the_job_of_a_schema_change_fails_the_waiter_for_the_
     let (changed, locked) = tokio::join!(release, give_up);
     changed.unwrap();
     assert_eq!(code(locked), "40P01");
+}
+
+/// The job waits for a writer of its table. The change may turn to locks only if that writer waits for the block.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_job_gives_up_a_row_only_in_a_deadlock() {
+    let (cluster, admin) = cluster("job-bystander").await;
+    admin
+        .batch_execute("CREATE TABLE u (id int PRIMARY KEY, n int); INSERT INTO u VALUES (1, 0)")
+        .await
+        .unwrap();
+    let ((tool, tool_pid), (writer, _)) = (session(&cluster, 0).await, session(&cluster, 1).await);
+    let (bystander, bystander_pid) = session(&cluster, 2).await;
+    let (begin, update) = ("BEGIN ISOLATION LEVEL READ COMMITTED", "UPDATE u SET n = 1 WHERE id = 1");
+    tool.batch_execute("SET schema_change_locking = refuse").await.unwrap();
+    for is_deadlock in [true, false] {
+        tool.batch_execute(&format!("{begin}; {update}")).await.unwrap();
+        writer.batch_execute(&format!("{begin}; UPDATE t SET n = 1 WHERE id = 1")).await.unwrap();
+        let change = send(&tool, "ALTER TABLE t ADD z serial");
+        let job_waits = "SELECT EXISTS (SELECT FROM pg_locks WHERE NOT granted)";
+        eventually("the job waits", PATIENCE, || async {
+            admin.query_one(job_waits, &[]).await.unwrap().get(0)
+        })
+        .await;
+        let waiting = send(if is_deadlock { &writer } else { &bystander }, update);
+        if !is_deadlock {
+            waits_for(&admin, bystander_pid, tool_pid).await;
+            // The job searches twice a second.
+            writer.batch_execute("SELECT pg_sleep(1.5); ROLLBACK").await.unwrap();
+        }
+        assert_eq!(
+            change.await.unwrap().err().map(|error| code(Err(error))).as_deref(),
+            is_deadlock.then_some("55000")
+        );
+        tool.batch_execute("ROLLBACK").await.unwrap();
+        waiting.await.unwrap().unwrap();
+        writer.batch_execute("ROLLBACK").await.unwrap();
+    }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -2,7 +2,7 @@
 
 use meridian_datum::{Datum, Result};
 use meridian_kv_api::{Locking, ReadLock, Reads};
-use meridian_types::Key;
+use meridian_types::{Key, Span};
 
 use super::{TableRow, WRITE_ROWS};
 use crate::context::Statement;
@@ -71,9 +71,20 @@ pub(crate) async fn lock_vacated(
                 keys.extend(index.existing_constrained_key(old).filter(|key| kept.as_ref() != Some(key)));
             }
         }
-        for index in exclusions().map(|exclusion| exclusion.index()) {
+        for exclusion in exclusions() {
+            let index = exclusion.index();
             let kept = new.map(|new| index.existing_keys(new)).transpose()?.unwrap_or_default();
-            keys.extend(index.existing_keys(old)?.into_iter().filter(|key| !kept.contains(key)));
+            // No rival sees the transaction's own entry, but one may have locked the place of a deferred one.
+            let is_own = |key: &Key| {
+                exclusion.is_deferred(stmt)
+                    && stmt
+                        .txn
+                        .buffered(&Span::point(key))
+                        .is_some_and(|all| all.iter().any(|own| own.value.is_some()))
+            };
+            keys.extend(
+                index.existing_keys(old)?.into_iter().filter(|key| !kept.contains(key) && !is_own(key)),
+            );
         }
     }
     Box::pin(lock(stmt, &keys, Locking::ROW)).await

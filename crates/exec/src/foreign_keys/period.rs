@@ -16,6 +16,7 @@ use meridian_kv_api::Locking;
 
 use super::link::{Link, Side, broken, keys_at_once};
 use crate::context::Statement;
+use crate::exclusion::reservation::entries_at;
 use crate::ops::PAGE_ROWS;
 use crate::table::{IndexReader, IndexWriter};
 
@@ -31,18 +32,19 @@ fn by_entity(keys: Vec<Vec<Datum>>, columns: usize) -> Vec<Vec<Vec<Datum>>> {
     groups.into_values().collect()
 }
 
-/// Reads and locks the periods at each place. `columns` is the width of the foreign key.
+/// Reads and locks the periods at each place. `columns` is the width of the foreign key. `has_reservations` is `true`
+/// for the index of an exclusion constraint, whose open writers must not hold up the check.
 async fn periods(
     stmt: &Statement,
     places: &[Place<'_>],
-    columns: usize,
+    (columns, has_reservations): (usize, bool),
     locking: Locking,
 ) -> Result<Vec<Vec<Datum>>> {
     let (mut spans, mut owners) = (Vec::new(), Vec::new());
     for (at, place) in places.iter().enumerate() {
         let Some((index, reader, values)) = place else { continue };
         for start in index.places(&index.homes(stmt), &values[..columns - 1])? {
-            spans.push(index.span_of(&start));
+            spans.push(if has_reservations { entries_at(index, &start) } else { index.span_of(&start) });
             owners.push((at, *reader));
         }
     }
@@ -75,7 +77,8 @@ impl Link {
         for groups in groups.chunks(keys_at_once(stmt, groups.len())) {
             let places: Vec<Place<'_>> =
                 groups.iter().map(|keys| self.parent_periods(stmt, side, &keys[0])).collect();
-            for (keys, parents) in groups.iter().zip(periods(stmt, &places, columns, Locking::SHARED).await?)
+            for (keys, parents) in
+                groups.iter().zip(periods(stmt, &places, (columns, true), Locking::SHARED).await?)
             {
                 for key in keys {
                     stmt.checkpoint().await?;
@@ -106,7 +109,7 @@ impl Link {
         for groups in groups.chunks(keys_at_once(stmt, groups.len())) {
             let places: Vec<Place<'_>> =
                 groups.iter().map(|keys| self.parent_periods(stmt, Side::Parent, &keys[0])).collect();
-            let parents = periods(stmt, &places, columns, Locking::EXCLUSIVE).await?;
+            let parents = periods(stmt, &places, (columns, true), Locking::EXCLUSIVE).await?;
             let mut places: Vec<Place<'_>> = Vec::with_capacity(groups.len());
             for keys in groups {
                 let own = self.of_child(stmt, &keys[0]);
@@ -114,7 +117,8 @@ impl Link {
                     own.map(|own| (&index, &reader, order.iter().map(|at| own[*at].clone()).collect())),
                 );
             }
-            let children = periods(stmt, &places, columns, Locking::SHARED).await?;
+            let children =
+                periods(stmt, &places, (columns, desc.excluded.is_some()), Locking::SHARED).await?;
             for ((keys, parents), children) in groups.iter().zip(parents).zip(children) {
                 for period in children {
                     stmt.checkpoint().await?;

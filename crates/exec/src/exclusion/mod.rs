@@ -7,13 +7,14 @@
 //!
 //! Other operators have no such order. A new row is then compared with all that agree on the columns with `=`.
 //!
-//! Other transactions' new entries are still in their buffers. So two rivals both pass under shared locks, and one loses
-//! its locks to the other's commit. A search for equal values locks exclusively instead, because only a rival waits for
-//! that. Any other search also locks the places of rows that do not conflict, whose writes must not wait.
+//! Other transactions' new entries are still in their buffers. So two rivals would both pass under shared locks, and one
+//! would lose its locks to the other's commit. A search therefore locks exclusively, unless a range can tell rivals from
+//! other writers. Then the writer first [reserves](reservation) that range, and searches under shared locks.
 //!
-//! So a writer of a range first *reserves* it: it locks a span without entries that only the spans of overlapping
-//! ranges meet. A rival then waits before it has shared locks, and finds the committed row afterwards. Reservations
-//! only spare a conflict at the commit. The shared locks uphold the constraint without them.
+//! A write waits for no rival while its constraint is deferred. If it cannot have its locks at once, its entries are
+//! noted, and their check waits.
+
+pub(crate) mod reservation;
 
 use async_trait::boxed;
 use meridian_catalog::Timing;
@@ -23,13 +24,13 @@ use std::cmp::Ordering;
 
 use futures::future::BoxFuture;
 use meridian_catalog::{CatalogSnapshot, Excluded, IndexState, TableDesc};
-use meridian_datum::plain::{range_ends, ranges_overlap};
+use meridian_datum::plain::{element_of, ranges_overlap};
 use meridian_datum::{Datum, ResolvedFunction, Result, SqlError, SqlState, lookup_operator, to_text};
-use meridian_keys::{Direction, KeyBuilder};
-use meridian_kv_api::{KvTxn, Locking};
+use meridian_kv_api::{KvTxn, LockWait, Locking};
 use meridian_stream::UniqueValues;
 use meridian_types::{Key, Span};
 
+use self::reservation::Reserved;
 use crate::context::Statement;
 use crate::dml::{SpanPages, TableRow, WRITE_ROWS};
 use crate::ops::Merged;
@@ -41,21 +42,18 @@ tunable! {
     const UNORDERED_AT_ONCE: usize = 64, small = 2;
 }
 
-/// The most ranges that one check reserves. A bulk write would fill the lock table with spans that never join.
-const RESERVED_MAX: usize = 64;
-
 /// The key of an index entry, and the values of the index's columns.
 type Entry = (Key, Vec<Datum>);
 
 /// Gets the position of a span, and a key and value in it. Returns `true` if it needs no more of that span.
 pub(crate) type Look<'a> = dyn FnMut(usize, &[u8], &[u8]) -> Result<bool> + Send + 'a;
 
-/// The key that stands for an end of a reserved range, among the keys that begin with `start`. A descending value sorts
-/// above all ascending ones, and so above all entries.
-fn reservation_key(start: &Key, end: &[u8]) -> Key {
-    let mut key = KeyBuilder::from_prefix(start.as_bytes());
-    key.push_bytes(end, Direction::Descending);
-    key.finish()
+/// `None` if a search that does not wait has met another transaction's lock.
+fn unless_locked<T>(searched: Result<T>, wait: LockWait) -> Result<Option<T>> {
+    match searched {
+        Err(error) if wait == LockWait::NoWait && error.state == SqlState::LOCK_NOT_AVAILABLE => Ok(None),
+        other => other.map(Some),
+    }
 }
 
 /// The exclusion constraint of an index.
@@ -69,6 +67,8 @@ pub struct Exclusion {
     reader: IndexReader,
     /// The operators of the last columns, where a look at the neighbours is not enough.
     operators: Vec<ResolvedFunction>,
+    /// The column whose ranges writers reserve, and how.
+    reserved: Option<(usize, Reserved)>,
     /// For a key WITHOUT OVERLAPS, the error of an empty period.
     empty_period: Option<SqlError>,
 }
@@ -84,12 +84,15 @@ impl Exclusion {
             let Some(excluded) = index.excluded else { continue };
             let own: Vec<usize> = writer.own_columns().collect();
             let reader = IndexReader::new(catalog, table, index, &own)?;
-            let mut operators = Vec::new();
+            let (mut operators, mut reserved) = (Vec::new(), None);
             for (at, ordinal) in own.iter().enumerate() {
                 let symbol = excluded.operator(at, own.len());
+                let ty = table.part_type(*ordinal).of_values();
                 if symbol != "=" && !excluded.is_overlapping() {
-                    let ty = table.part_type(*ordinal).of_values();
                     operators.push(lookup_operator(symbol, Some(&ty), &ty)?);
+                }
+                if excluded.is_overlapping() || element_of(&ty).is_some() {
+                    reserved = Reserved::under(symbol).map(|how| (at, how)).or(reserved);
                 }
             }
             let empty_period = own.last().filter(|_| index.is_temporal()).map(|period| {
@@ -101,6 +104,7 @@ impl Exclusion {
             });
             found.push(Exclusion {
                 operators,
+                reserved,
                 empty_period,
                 excluded,
                 oid: index.constraint_oid.unwrap_or_default(),
@@ -127,6 +131,11 @@ impl Exclusion {
     /// The constraint's index.
     pub(crate) fn index(&self) -> &IndexWriter {
         &self.writer
+    }
+
+    /// `true` if the check of new entries is left to COMMIT or SET CONSTRAINTS.
+    pub(crate) fn is_deferred(&self, stmt: &Statement) -> bool {
+        stmt.deferred.waits((self.oid, self.excluded.timing()))
     }
 
     /// Whether an update of these ordinals needs a check. A pending check knows its entry by a key that ends with the
@@ -166,33 +175,41 @@ impl Exclusion {
             && (!self.excluded.is_overlapping() || ranges_overlap(&one[equal], &other[equal]))
     }
 
-    /// `true` if writers reserve their ranges. Those of a key WITHOUT OVERLAPS do not, because the checks of its
-    /// foreign keys lock all keys of an entity, and would wait for them.
-    fn reserves(&self) -> bool {
-        matches!(self.excluded, Excluded::Overlapping(_))
-    }
-
-    /// The span of the entries that begin with `start`, without the reservations above them.
+    /// The span of the entries that begin with `start`.
     fn entries_at(&self, start: &Key) -> Span {
-        let all = self.writer.span_of(start);
-        if !self.reserves() {
-            return all;
+        match self.reserved {
+            Some(_) => reservation::entries_at(&self.writer, start),
+            None => self.writer.span_of(start),
         }
-        // No end of a range begins with this byte, so the key is below all reservations.
-        all.intersect(&Span::new(start.clone(), Some(reservation_key(start, &[u8::MAX]))))
     }
 
-    /// Reserves the ranges of the entries. Each place has an entry's position, its key in a region, and that key's start.
-    async fn reserve(&self, stmt: &Statement, entries: &[Entry], places: &[(usize, Key, Key)]) -> Result<()> {
-        let mut spans = Vec::with_capacity(entries.len());
-        // Only the entry's own region counts, because any other would cost a further distant round trip.
-        for (at, _, start) in places.iter().filter(|(at, key, _)| *key == entries[*at].0) {
-            let Some([lower, upper]) = entries[*at].1.last().and_then(range_ends) else { continue };
-            let reserved = Span::new(reservation_key(start, &upper), Some(reservation_key(start, &lower)));
-            spans.push(self.writer.span_of(start).intersect(&reserved));
+    /// Where the entries are searched around: an entry's position, its key in a region, and that key's start.
+    fn places(&self, stmt: &Statement, entries: &[Entry]) -> Result<Vec<(usize, Key, Key)>> {
+        let (homes, mut places) = (self.writer.homes(stmt), Vec::with_capacity(entries.len()));
+        for (at, (key, values)) in entries.iter().enumerate() {
+            for start in self.writer.places(&homes, &values[..self.equal(values)])? {
+                places.push((at, self.writer.beside(key, &start)?, start));
+            }
         }
-        let done = vec![false; spans.len()];
-        stmt.search_each(spans, done, (false, 1, Locking::EXCLUSIVE), &mut |_, _, _| Ok(false)).await
+        Ok(places)
+    }
+
+    /// Reserves the ranges of the entries, which have these [places](Self::places).
+    async fn reserve(
+        &self,
+        stmt: &Statement,
+        entries: &[Entry],
+        places: &[(usize, Key, Key)],
+        wait: LockWait,
+    ) -> Result<()> {
+        let Some((column, how)) = self.reserved else { return Ok(()) };
+        // Only the entry's own region counts, because any other would cost a further distant round trip.
+        let own = places.iter().filter(|(at, key, _)| *key == entries[*at].0);
+        let ranges: Vec<(&Key, &Datum)> =
+            own.map(|(at, _, start)| (start, &entries[*at].1[column])).collect();
+        let spans = how.spans(&self.writer, &ranges);
+        let (done, locking) = (vec![false; spans.len()], Locking { wait, ..Locking::EXCLUSIVE });
+        stmt.search_each(spans, done, (false, 1, locking), &mut |_, _, _| Ok(false)).await
     }
 
     /// For each entry, another one that may not be beside it. Several entries must all be written already.
@@ -202,26 +219,20 @@ impl Exclusion {
         stmt: &'a Statement,
         entries: &'a [Entry],
         are_written: bool,
+        wait: LockWait,
     ) -> BoxFuture<'a, Result<Vec<Option<Entry>>>> {
         Box::pin(async move {
             let mut rivals: Vec<Option<Entry>> = vec![None; entries.len()];
             let by_neighbours = self.operators.is_empty();
-            let is_for_equals = by_neighbours && !self.excluded.is_overlapping();
-            let locking = if is_for_equals { Locking::EXCLUSIVE } else { Locking::SHARED };
+            let locking = if self.reserved.is_some() { Locking::SHARED } else { Locking::EXCLUSIVE };
+            let locking = Locking { wait, ..locking };
             let directions: &[bool] = if by_neighbours { &[true, false] } else { &[false] };
             // A search ends at the next of these entries, because locks on nested spans take quadratic time.
             let mut keys: Vec<&Key> = entries.iter().map(|entry| &entry.0).collect();
             keys.sort_unstable();
             // An entry is searched around in each region, at the place that it would have there.
-            let (homes, mut places) = (self.writer.homes(stmt), Vec::with_capacity(entries.len()));
-            for (at, (key, values)) in entries.iter().enumerate() {
-                for start in self.writer.places(&homes, &values[..self.equal(values)])? {
-                    places.push((at, self.writer.beside(key, &start)?, start));
-                }
-            }
-            if self.reserves() && entries.len() <= RESERVED_MAX {
-                self.reserve(stmt, entries, &places).await?;
-            }
+            let places = self.places(stmt, entries)?;
+            self.reserve(stmt, entries, &places, wait).await?;
             for &reverse in directions {
                 let mut spans = Vec::with_capacity(places.len());
                 for (_, key, start) in &places {
@@ -338,7 +349,7 @@ impl Exclusion {
     /// Whether a row that is not there yet may be added.
     pub(crate) async fn admits(&self, stmt: &Statement, row: &[Datum]) -> Result<bool> {
         let Some(entry) = self.entry(row)? else { return Ok(true) };
-        Ok(self.rivals(stmt, &[entry], false).await?[0].is_none())
+        Ok(self.rivals(stmt, &[entry], false, LockWait::Wait).await?[0].is_none())
     }
 
     /// Looks at rows that were written.
@@ -351,7 +362,7 @@ impl Exclusion {
         }
         for some in rows.chunks(self.at_once(stmt, rows.len())) {
             let entries = self.entries(some)?;
-            let rivals = self.rivals(stmt, &entries, true).await?;
+            let rivals = self.rivals(stmt, &entries, true, LockWait::Wait).await?;
             for ((own, mut values), rival) in entries.into_iter().zip(rivals) {
                 let Some((key, mut other)) = rival else { continue };
                 // Of two new rows, the one is in the way that was there first.
@@ -369,17 +380,24 @@ impl Exclusion {
 
     /// Notes the new entries that are looked at again when the statement or the transaction ends.
     async fn suspect(&self, stmt: &Statement, table: &TableDesc, rows: &[TableRow]) -> Result<()> {
+        let wait = if self.is_deferred(stmt) { LockWait::NoWait } else { LockWait::Wait };
         let mut suspects = Vec::new();
         for some in rows.chunks(self.at_once(stmt, rows.len())) {
             let entries = self.entries(some)?;
             // A range may lie behind one that hides a third from it, and that goes later. Equal values hide nothing.
             if self.excluded.is_overlapping() {
+                if wait == LockWait::NoWait {
+                    // The reservation makes the check of a later rival wait for this transaction.
+                    let places = self.places(stmt, &entries)?;
+                    unless_locked(self.reserve(stmt, &entries, &places, wait).await, wait)?;
+                }
                 suspects.extend(entries);
-            } else {
-                let rivals = self.rivals(stmt, &entries, true).await?;
+            } else if let Some(rivals) = unless_locked(self.rivals(stmt, &entries, true, wait).await, wait)? {
                 suspects.extend(
                     entries.into_iter().zip(rivals).filter_map(|(entry, rival)| rival.and(Some(entry))),
                 );
+            } else {
+                suspects.extend(entries);
             }
         }
         let of = (table.id, self.oid, self.excluded.timing(), stmt.depth);
@@ -500,7 +518,7 @@ impl Statement {
                         == exclusion.writer.successor().is_some()
                 };
                 let own: Vec<&Entry> = suspects.iter().flat_map(|some| some.iter()).filter(is_own).collect();
-                self.refuse_rivals(exclusion, table, own).await?;
+                self.refuse_rivals(exclusion, table, own, is_end).await?;
             }
         }
         Ok(())
@@ -511,6 +529,7 @@ impl Statement {
         exclusion: &Exclusion,
         table: &TableDesc,
         suspects: Vec<&Entry>,
+        is_end: bool,
     ) -> Result<()> {
         if suspects.is_empty() {
             return Ok(());
@@ -519,12 +538,22 @@ impl Statement {
             self.checkpoint().await?;
             let keys: Vec<Key> = some.iter().map(|entry| entry.0.clone()).collect();
             let stored = self.written(keys, Locking::SHARED).await?;
+            if is_end {
+                // The commit writes the removal of an entry too, and would take a rival's locks instead of waiting.
+                let removed = some.iter().zip(&stored).filter(|(_, value)| value.is_none());
+                let spans: Vec<Span> = removed
+                    .map(|(entry, _)| exclusion.writer.span_of(&entry.0).intersect(&Span::point(&entry.0)))
+                    .collect();
+                let done = vec![false; spans.len()];
+                self.search_each(spans, done, (false, 1, Locking::EXCLUSIVE), &mut |_, _, _| Ok(false))
+                    .await?;
+            }
             let entries: Vec<Entry> = some
                 .iter()
                 .zip(stored)
                 .filter_map(|(entry, value)| value.map(|_| Entry::clone(entry)))
                 .collect();
-            let rivals = exclusion.rivals(self, &entries, true).await?;
+            let rivals = exclusion.rivals(self, &entries, true, LockWait::Wait).await?;
             for ((_, values), rival) in entries.iter().zip(rivals) {
                 if let Some((_, other)) = rival {
                     return Err(exclusion.violation(self, table, false, values, &other));
