@@ -606,7 +606,7 @@ pub trait KvTxn: Send + Sync {
     /// writes, which report the reason.
     ///
     /// The returned future may run on another thread. Until it completes, the transaction may only read other keys. If
-    /// it is dropped early, the transaction can only be rolled back.
+    /// it is dropped early, the transaction must be rolled back, wholly or to an earlier savepoint.
     async fn begin_load(self: Arc<Self>, _rows: NewRows) -> Result<Loading, KvError> {
         Ok(Box::pin(std::future::ready(Ok(false))))
     }

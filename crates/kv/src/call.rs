@@ -157,6 +157,10 @@ pub(crate) struct Tries {
     /// When a leader first refused the request because of its disk.
     no_room: Option<Instant>,
     pub(crate) wait_limits: WaitLimits,
+    /// The connection of an attempt broke, so that attempt may take effect at any time.
+    pub(crate) has_lost_answer: bool,
+    /// A replica has refused an attempt because it does not lead, or no longer does.
+    pub(crate) was_redirected: bool,
     /// The first attempt, if a [round](crate::round) has made it.
     first: Option<Box<Attempt>>,
 }
@@ -173,6 +177,8 @@ impl Tries {
             count: 0,
             no_room: None,
             wait_limits: WaitLimits::default(),
+            has_lost_answer: false,
+            was_redirected: false,
             first: None,
         }
     }
@@ -376,6 +382,7 @@ impl Core {
                 }
                 Err(CallError::Unreachable { .. }) => {
                     shard.not_leader(node);
+                    tries.has_lost_answer = true;
                     if resend == Resend::IfRefused {
                         return Err(Failure::Unanswered);
                     }
@@ -385,6 +392,10 @@ impl Core {
                 }
                 Err(CallError::Shard(error)) => error,
             };
+            tries.was_redirected |= matches!(
+                error,
+                ShardError::NotLeader { .. } | ShardError::UnknownGroup { .. } | ShardError::Unfit { .. }
+            );
             match error {
                 ShardError::NotLeader { leader: Some(leader), .. }
                     if leader != node && redirects < limits::REDIRECTS_MAX =>

@@ -22,11 +22,12 @@
 //!   writes     a b | c | d      hidden as layers 5, 6, 7; returning to the second savepoint withdraws those from 7 on
 //!   savepoints     1   2
 //! ```
-//! Open [sights](sights) cut it too.
+//! Open [sights](sights) cut it too. An undo first withdraws the [unfinished] layers of a cancelled statement.
 
 mod files;
 pub(crate) mod reads;
 mod sights;
+mod unfinished;
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -39,14 +40,13 @@ use meridian_kv_api::{
     KvError, KvTxn, KvWrite, Loading, Locking, NewRows, RetryReason, Savepoint, WriteSeq, check_sizes,
 };
 use meridian_shard::{Registration, Request, Response, ShardError, TxnRef, Write};
-use meridian_types::{GroupId, Key, KeyValues, Span, SpanSet, TxnId};
+use meridian_types::{GroupId, Key, KeyValues, Span, SpanSet};
 
 use crate::ahead::Fills;
 use crate::call::{Failure, Resend, Tries, unexpected};
 use crate::commit::{Part, Sent, cut};
 use crate::fill::sorted;
-use crate::gateway::Core;
-use crate::limits::{BACKGROUND_WITHIN, STAGES_IN_FLIGHT};
+use crate::limits::STAGES_IN_FLIGHT;
 use crate::members;
 use crate::txn::{Touched, Txn};
 use crate::wait_limits::WaitLimits;
@@ -77,10 +77,7 @@ pub(crate) struct Load {
     overtaken: BTreeMap<WriteSeq, sights::Overtaken>,
     /// Discarded writes that were never hidden, each with the hidden places that bring it back.
     withheld: Vec<(Range<u32>, KvWrite)>,
-    /// Some of the buffer may be at the shards, and not all of it is known to be.
-    is_torn: bool,
-    /// The same of rows that have passed the buffer by, which nobody can send again.
-    is_loading: bool,
+    unfinished: unfinished::Unfinished,
 }
 
 /// What is known of the keys that are hidden.
@@ -120,7 +117,10 @@ impl Hidden {
 impl Load {
     /// Fails while rows that have passed the buffer by are at the shards in part.
     pub(crate) fn check_whole(&self) -> Result<(), KvError> {
-        if self.is_loading { Err(KvError::Retry { reason: RetryReason::LocksLost }) } else { Ok(()) }
+        match self.unfinished.lot {
+            Some(_) => Err(KvError::Retry { reason: RetryReason::LocksLost }),
+            None => Ok(()),
+        }
     }
 
     pub(crate) fn is_begun(&self) -> bool {
@@ -187,7 +187,6 @@ impl Txn {
         self.lock_parents().await?;
         let (mut layers, first, wait_limits) = {
             let mut state = self.open()?;
-            state.load.is_torn = true;
             let held = state.load.savepoints.iter().filter_map(|place| match place {
                 Place::Held(mark, seq) => Some((*mark, *seq)),
                 Place::Hidden(_) => None,
@@ -196,6 +195,7 @@ impl Txn {
             let mut sights = state.buffer.sights().to_vec();
             sights.retain(|sight| !state.load.overtaken.contains_key(sight));
             let (layers, first) = (state.buffer.layers(&marks, &sights), state.load.layer);
+            state.load.unfinished.begin_buffer(layer_at(first, layers.writes.len()));
             for sight in sights {
                 state.load.overtake(sight, layer_at(first, layers.above(sight)));
             }
@@ -216,7 +216,7 @@ impl Txn {
             state.load.withheld.push((layer_at(first, above.start)..layer_at(first, above.end), write));
         }
         state.load.layer = next;
-        state.load.is_torn = false;
+        state.load.unfinished.end_buffer();
         state.buffer.forget_sent();
         Ok(())
     }
@@ -230,23 +230,26 @@ impl Txn {
         self.core().await_places(&rows.unique).await?;
         self.core().await_places(&rows.others).await?;
         self.hide_buffer().await?;
-        let (layer, wait_limits) = {
+        let (layer, wait_limits, undo_waits) = {
             let mut state = self.open()?;
             state.load.check_whole()?;
             state
                 .buffer
                 .count_sent(parts().map(KeyValues::len).sum(), parts().map(KeyValues::bytes).sum())?;
             state.bounds.since = self.core().latest();
-            state.load.is_loading = true;
+            let layer = state.load.layer;
+            state.load.unfinished.lot = Some(layer);
             state.load.layer += 1;
-            (state.load.layer - 1, self.wait_limits(&state))
+            (layer, self.wait_limits(&state), state.load.unfinished.delay_undo())
         };
         Ok(Box::pin(async move {
+            // The lot may run on another thread, where it outlasts its statement for a moment.
+            let _undo_waits = undo_waits;
             let is_written = self.note(self.hide_rows(layer, rows, &wait_limits).await)?;
             if !is_written {
                 self.withdraw(layer..layer + 1).await?;
             }
-            self.open()?.load.is_loading = false;
+            self.open()?.load.unfinished.end_lot();
             Ok(is_written)
         }))
     }
@@ -328,7 +331,7 @@ impl Txn {
             async move {
                 match self.hide_checked(&part, (layer, chunk), &writes, keys, wait_limits).await {
                     Ok(Some(given)) => {
-                        self.note_hidden(group, given, &writes[0].key, &writes)?;
+                        self.note_fill(group, &writes);
                         Ok((Hidden::All, Some(given)))
                     }
                     Ok(None) => Ok((Hidden::ReadCheck, None)),
@@ -355,18 +358,9 @@ impl Txn {
         hidden.try_fold(Hidden::All, |all, (one, _)| std::future::ready(Ok(all.and(one)))).await
     }
 
-    /// A shard has a mark of this transaction at a key, and these writes.
-    fn note_hidden(
-        &self,
-        group: GroupId,
-        given: Registration,
-        key: &Key,
-        writes: &[Write],
-    ) -> Result<(), Failure> {
-        let mut state = self.live().state.lock();
-        state.load.keys.insert(group, key.clone());
-        state.load.fills.note(group, writes);
-        state.register(group, given).map_err(Failure::GaveUp)
+    /// Counts hidden writes towards the next split of their shard.
+    fn note_fill(&self, group: GroupId, writes: &[Write]) {
+        self.live().state.lock().load.fills.note(group, writes);
     }
 
     /// Hides one chunk; `None` where a key that had to be new is not.
@@ -378,8 +372,7 @@ impl Txn {
         keys: Keys,
         wait_limits: &WaitLimits,
     ) -> Result<Option<Registration>, Failure> {
-        let hide =
-            |into_void| self.core().hide_chunk(self.open_id(), part, place, (writes, into_void), wait_limits);
+        let hide = |into_void| self.hide_chunk(part, place, (writes, into_void), wait_limits);
         match hide(keys == Keys::New).await {
             Err(Failure::Refused(ShardError::WouldBlock)) => {}
             hidden => return hidden.map(Some),
@@ -387,6 +380,21 @@ impl Txn {
         let keys = writes.iter().map(|write| write.key.clone()).collect();
         let found = self.multi_get(keys, Locking::EXCLUSIVE).await.map_err(Failure::GaveUp)?;
         if found.iter().any(Option::is_some) { Ok(None) } else { hide(false).await.map(Some) }
+    }
+
+    async fn hide_chunk(
+        &self,
+        part: &Part,
+        (layer, chunk): (u32, u32),
+        (writes, into_void): (&[Write], bool),
+        wait_limits: &WaitLimits,
+    ) -> Result<Registration, Failure> {
+        let txn = part.txn(self.open_id());
+        let request = Request::Hide { txn, chunk, layer, writes: writes.to_vec(), into_void };
+        match self.deliver(part, &writes[0].key, request, wait_limits).await? {
+            Response::Staged { registration } => Ok(registration),
+            other => Err(Failure::GaveUp(unexpected("Hide", &other))),
+        }
     }
 
     /// Takes numbers for so many chunks. Returns the first.
@@ -397,16 +405,9 @@ impl Txn {
         first
     }
 
-    /// Chunks may still be on their way to the shards when hiding them was interrupted. What they will show can't be
-    /// withdrawn, and the transaction is over.
-    fn check_undoable(&self) -> Result<(), KvError> {
-        let is_torn = self.open().map(|state| state.load.is_torn || state.load.is_loading)?;
-        if is_torn { self.note(Err(KvError::Retry { reason: RetryReason::LocksLost })) } else { Ok(()) }
-    }
-
     /// Undoes what was written after a savepoint.
     pub(crate) async fn return_to(&self, savepoint: Savepoint) -> Result<(), KvError> {
-        self.check_undoable()?;
+        self.withdraw_unfinished().await?;
         let layers = {
             let mut state = self.open()?;
             let place = *state.load.savepoints.get(savepoint.0).expect("the savepoint was not released");
@@ -447,41 +448,5 @@ impl Txn {
             }
         });
         self.note(join_all(withdrawn).await.into_iter().collect())
-    }
-}
-
-impl Core {
-    /// A shard that has more to write than its disk takes says so, and a load has time.
-    async fn ask_for_load(
-        &self,
-        part: &Part,
-        wait_limits: &WaitLimits,
-        make: &(dyn Fn() -> Request + Sync),
-    ) -> Result<Response, Failure> {
-        let mut tries = Tries::within(BACKGROUND_WITHIN);
-        tries.wait_limits = wait_limits.clone();
-        self.ask(&part.shard, &mut tries, Resend::Always, make).await
-    }
-
-    async fn hide_chunk(
-        &self,
-        id: TxnId,
-        part: &Part,
-        (layer, chunk): (u32, u32),
-        (writes, into_void): (&[Write], bool),
-        wait_limits: &WaitLimits,
-    ) -> Result<Registration, Failure> {
-        let make = || Request::Hide { txn: part.txn(id), chunk, layer, writes: writes.to_vec(), into_void };
-        match self.ask_for_load(part, wait_limits, &make).await? {
-            Response::Staged { registration }
-                if part.registration.is_none_or(|known| known == registration) =>
-            {
-                Ok(registration)
-            }
-            Response::Staged { .. } => {
-                Err(Failure::GaveUp(KvError::Retry { reason: RetryReason::LocksLost }))
-            }
-            other => Err(Failure::GaveUp(unexpected("Hide", &other))),
-        }
     }
 }

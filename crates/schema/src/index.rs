@@ -9,9 +9,9 @@ use meridian_catalog::{
     TableDesc, TableRef,
 };
 use meridian_datum::{Datum, Result, SqlError, SqlState};
+use meridian_exec::Statement;
 use meridian_exec::for_schema::{Exclusion, key_text};
 use meridian_exec::table::{IndexReader, IndexWriter};
-use meridian_exec::{Statement, sql_error};
 use meridian_kv_api::{KvTxn, KvWrite, Locking, NewRows};
 use meridian_plan::ddl::{AlterAction, Ddl, NewIndex};
 use meridian_tuning::{shortcut, tunable};
@@ -413,8 +413,7 @@ async fn write_in_bulk(
         }
         let (unique, others) = if is_unique { (lot, Vec::new()) } else { (Vec::new(), lot) };
         let loading = statement.wait(statement.txn.clone().begin_load(NewRows { unique, others })).await?;
-        // A cancel request waits for the lot, or the transaction could not return to a savepoint.
-        if !loading.await.map_err(sql_error)? {
+        if !statement.wait(loading).await? {
             return Ok(false);
         }
     }

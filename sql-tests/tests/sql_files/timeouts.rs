@@ -130,6 +130,32 @@ async fn each_kind_of_wait_can_be_cancelled_within_a_savepoint() {
     assert!(cluster.has_had_loads());
 }
 
+/// The timeouts end a statement at different steps of sending its buffer or its lots.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_bulk_write_can_be_cancelled_within_a_savepoint() {
+    let cluster = Cluster::start_with_small_loads("cancelled-loads").await;
+    let client = connect(&cluster.url(0)).await.unwrap();
+    let table = "CREATE TABLE log (id int PRIMARY KEY, pad text); INSERT INTO log VALUES (0, 'old')";
+    client.batch_execute(table).await.unwrap();
+    // A replay would hide a savepoint that has failed.
+    client.batch_execute("SET transparent_retries = off").await.unwrap();
+    let endless = "INSERT INTO log SELECT 100 + 10000 * a + b, repeat('x', 400)
+        FROM generate_series(0, 9999) a, generate_series(0, 9999) b";
+    client.batch_execute("BEGIN ISOLATION LEVEL READ COMMITTED").await.unwrap();
+    for round in 1..=8_i64 {
+        let begin = format!("INSERT INTO log VALUES ({round}, 'kept'); SAVEPOINT s");
+        client.batch_execute(&begin).await.unwrap();
+        client.batch_execute(&format!("SET LOCAL statement_timeout = {}", 70 * round)).await.unwrap();
+        // An upsert passes through the buffer.
+        let sql = if round % 2 == 0 { format!("{endless} ON CONFLICT DO NOTHING") } else { endless.into() };
+        assert_eq!(code(&client.batch_execute(&sql).await.unwrap_err()), "57014", "round {round}");
+        client.batch_execute("ROLLBACK TO s").await.unwrap();
+        assert_eq!(count(&client, "SELECT count(*) FROM log").await, 1 + round);
+    }
+    client.batch_execute("COMMIT").await.unwrap();
+    assert_eq!(count(&client, "SELECT count(*) FROM log").await, 9);
+}
+
 /// A statement's time covers its retries, its rows, and what the extended protocol leaves to Sync.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn statements_end_with_their_timeout() {

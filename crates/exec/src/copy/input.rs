@@ -153,11 +153,6 @@ impl CopyIn {
         })
     }
 
-    /// Ends a stream that the client has given up.
-    pub async fn abandon(self) {
-        self.loader.abandon().await;
-    }
-
     async fn take(&mut self, data: &[u8]) -> Result<()> {
         self.statement.checkpoint().await?;
         if let Some(tuples) = &mut self.tuples {

@@ -123,8 +123,7 @@ impl<T> Loader<T> {
         Box::pin(self.send(target)).await
     }
 
-    /// Whether to finish before an error is told: earlier rows may have one, too, and a savepoint can't be returned to while rows
-    /// are on their way.
+    /// `true` if the caller must finish before it reports this error, because earlier rows may have one too.
     pub(crate) fn comes_before(&self, error: &SqlError) -> bool {
         let is_of_rows = error.state != SqlState::QUERY_CANCELED && !error.is_conflict;
         is_of_rows && (self.sent.is_some() || !self.gathered.is_empty())
@@ -139,14 +138,6 @@ impl<T> Loader<T> {
         back.extend(self.settle(target).await?);
         back.append(&mut self.gathered);
         Ok(back)
-    }
-
-    /// Waits for what is on its way, so that the transaction can go on without the statement.
-    pub(crate) async fn abandon(self) {
-        if let Some(Sent { loading, .. }) = self.sent {
-            // The transaction knows how it went.
-            let _ = loading.await;
-        }
     }
 
     /// Sends what is gathered, once the lot before it is there.

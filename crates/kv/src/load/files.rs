@@ -11,7 +11,7 @@ use std::sync::Arc;
 use meridian_keys::{IndexKey, index_span};
 use meridian_kv_api::write_bytes;
 use meridian_shard::{Request, Response, ShardError, Write};
-use meridian_types::Span;
+use meridian_types::{Key, Span};
 
 use crate::call::{Failure, unexpected};
 use crate::commit::Part;
@@ -63,24 +63,20 @@ impl Txn {
     ) -> Result<usize, Failure> {
         let (id, group, first) = (self.open_id(), part.shard.group(), &writes[0].key);
         let (txn, chunk) = (part.txn(id), self.number_chunks(1));
-        let open = || Request::OpenMark { txn, chunk, layer, keys: span_of(writes) };
-        let (registration, mark) = match self.offer(part, wait_limits, &open).await? {
+        let open = Request::OpenMark { txn, chunk, layer, keys: span_of(writes) };
+        let (registration, mark) = match self.offer(part, first, open, wait_limits).await? {
             Some(Response::MarkOpened { registration, mark }) => (registration, mark),
             Some(other) => return Err(Failure::GaveUp(unexpected("OpenMark", &other))),
             None => return Ok(0),
         };
-        self.note_hidden(group, registration, first, &[])?;
         part.registration = Some(registration);
         let Some(mut files) = self.core().client.hidden_files(mark, writes) else { return Ok(0) };
         let mut hidden = 0;
         while let Some(file) = files.recv().await {
             let (txn, chunk, writes) = (part.txn(id), self.number_chunks(1), &writes[file.pairs]);
-            let hide =
-                || Request::HideFile { txn, chunk, mark, keys: span_of(writes), file: file.bytes.clone() };
-            match self.offer(part, wait_limits, &hide).await? {
-                Some(Response::Staged { registration }) => {
-                    self.note_hidden(group, registration, first, writes)?
-                }
+            let hide = Request::HideFile { txn, chunk, mark, keys: span_of(writes), file: file.bytes };
+            match self.offer(part, first, hide, wait_limits).await? {
+                Some(Response::Staged { .. }) => self.note_fill(group, writes),
                 Some(other) => return Err(Failure::GaveUp(unexpected("HideFile", &other))),
                 None => break,
             }
@@ -93,10 +89,11 @@ impl Txn {
     async fn offer(
         &self,
         part: &Part,
+        key: &Key,
+        request: Request,
         wait_limits: &WaitLimits,
-        make: &(dyn Fn() -> Request + Sync),
     ) -> Result<Option<Response>, Failure> {
-        match self.core().ask_for_load(part, wait_limits, make).await {
+        match self.deliver(part, key, request, wait_limits).await {
             Err(Failure::Refused(ShardError::WouldBlock) | Failure::Moved) => Ok(None),
             answer => answer.map(Some),
         }

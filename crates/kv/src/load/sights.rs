@@ -44,6 +44,12 @@ impl Load {
         self.overtaken.remove(&sight);
     }
 
+    /// Forgets the cuts of a buffer whose lowest layer was `first`, and which keeps its writes after all. Its sights lie
+    /// above that layer, and those of earlier buffers below it.
+    pub(super) fn forget_overtaken_above(&mut self, first: u32) {
+        self.overtaken.retain(|_, sight| sight.layer <= first);
+    }
+
     /// Notes a span in which a layer hides keys.
     pub(super) fn note_span(&mut self, layer: u32, span: Span) {
         for sight in self.overtaken.values_mut() {
@@ -125,7 +131,7 @@ impl Txn {
 
     /// See [`KvTxn::undo_statement`](meridian_kv_api::KvTxn::undo_statement).
     pub(crate) async fn return_to_statement(&self) -> Result<(), KvError> {
-        self.check_undoable()?;
+        self.withdraw_unfinished().await?;
         let layers = {
             let mut state = self.open()?;
             if state.has_statement_writes() {

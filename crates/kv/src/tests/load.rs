@@ -1,6 +1,7 @@
 //! Transactions that write more than a gateway keeps.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use meridian_kv_api::{Kv, KvError, KvTxn, LockWait, Locking, NewRows, RetryReason, Swap};
 use meridian_shard::{AbortReason, ShardError};
@@ -161,7 +162,86 @@ async fn rows_that_were_given_up_on_their_way_are_never_committed() {
     let before = txn.savepoint();
     drop(txn.clone().begin_load(new_rows(&["b1"], &[])).await.unwrap());
     assert!(matches!(txn.commit().await, Err(KvError::Retry { .. })));
-    assert!(matches!(txn.rollback_to(before).await, Err(KvError::Retry { .. })));
+    txn.rollback_to(before).await.unwrap();
+    assert_eq!(txn.commit().await, Ok(None));
+}
+
+/// Drops a call once it waits, as a cancelled statement does.
+async fn cancel<T>(call: impl Future<Output = T>) {
+    assert!(tokio::time::timeout(Duration::from_millis(1), call).await.is_err(), "the call should wait");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_savepoint_outlasts_a_buffer_that_was_sent_in_part() {
+    for lock_timeout in [None, Some(Duration::from_millis(10))] {
+        let (fake, gateway) = warm_cluster().await;
+        let txn = begin(&gateway);
+        txn.set_lock_timeout(lock_timeout);
+        txn.write(put("b", "kept")).await.unwrap();
+        let before = txn.savepoint();
+        txn.write([put("b", "undone"), put("c", "undone"), put("i", "undone")].concat()).await.unwrap();
+        fake.state.lock().waits.push("g3 Hide");
+        match lock_timeout {
+            None => cancel(txn.send_buffer()).await,
+            Some(_) => assert_eq!(txn.send_buffer().await, Err(KvError::LockTimeout)),
+        }
+        txn.rollback_to(before).await.unwrap();
+        let trace = fake.trace();
+        assert!(trace.contains("g3 CancelWaits") && trace.ends_with("g2 Withdraw t4 r2 0..2"), "{trace}");
+        txn.send_buffer().await.unwrap();
+        expect(&fake.trace(), &["n1 g2 Hide t4 r2 #3 in 2 1 writes"]);
+        txn.commit().await.unwrap();
+        settle().await;
+        assert_eq!(["b", "c", "i"].map(|key| fake.value(key)), [Some(v("kept")), None, None]);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_sight_outlasts_a_buffer_that_was_sent_in_part() {
+    let (fake, gateway) = warm_cluster().await;
+    let txn = begin(&gateway);
+    txn.write(put("b", "shown")).await.unwrap();
+    let locking = Locking { sight: txn.open_sight(), ..Locking::SHARED };
+    let before = txn.savepoint();
+    txn.write(put("i", "undone")).await.unwrap();
+    fake.state.lock().waits.push("g3 Hide");
+    cancel(txn.send_buffer()).await;
+    txn.rollback_to(before).await.unwrap();
+    txn.send_buffer().await.unwrap();
+    assert_eq!(txn.get(k("b"), locking).await.unwrap(), Some(v("shown")));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_savepoint_outlasts_a_cancelled_lot() {
+    for is_overloaded in [false, true] {
+        let (fake, gateway) = warm_cluster().await;
+        let txn: Arc<dyn KvTxn> = begin(&gateway).into();
+        txn.write(put("b", "kept")).await.unwrap();
+        let before = txn.savepoint();
+        match is_overloaded {
+            true => fake.answer("g3 Hide", Err(ShardError::Overloaded)),
+            false => fake.state.lock().waits.push("g3 Hide"),
+        }
+        cancel(txn.clone().begin_load(new_rows(&["c", "i"], &[])).await.unwrap()).await;
+        txn.rollback_to(before).await.unwrap();
+        txn.write(put("j", "later")).await.unwrap();
+        txn.commit().await.unwrap();
+        settle().await;
+        let values = ["b", "c", "i", "j"].map(|key| fake.value(key));
+        assert_eq!(values, [Some(v("kept")), None, None, Some(v("later"))]);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_chunk_that_may_still_arrive_forbids_the_return_to_a_savepoint() {
+    let (fake, gateway) = warm_cluster().await;
+    let txn = begin(&gateway);
+    let before = txn.savepoint();
+    txn.write(put("b", "undone")).await.unwrap();
+    fake.lose_request("Hide");
+    fake.answer("Hide", Err(ShardError::LockTimeout));
+    assert_eq!(txn.send_buffer().await, Err(KvError::LockTimeout));
+    assert_eq!(txn.rollback_to(before).await, Err(KvError::Retry { reason: RetryReason::LocksLost }));
 }
 
 #[tokio::test(start_paused = true)]

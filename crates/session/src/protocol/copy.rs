@@ -59,9 +59,7 @@ impl Session {
     #[boxed]
     pub async fn copy_fail(&mut self, message: &str) -> Result<Flow, SqlError> {
         let error = SqlError::new(SqlState::QUERY_CANCELED, format!("COPY from stdin failed: {message}"));
-        if let Some(input) = self.copy.take() {
-            input.abandon().await;
-        }
+        self.copy = None;
         crate::audit::end_copy(&self.client, Some(&error));
         self.txn.journal.end_copy(None, Ending::Interrupted);
         self.fail().await;
