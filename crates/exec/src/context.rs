@@ -1,6 +1,6 @@
 //! The state of a running statement, shared by its operators and expressions.
 
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
@@ -85,6 +85,8 @@ pub struct Statement {
     pub(crate) locked_snapshot: OnceLock<meridian_types::Timestamp>,
     /// Rows written by the statement's own operator (not by those in its WITH list).
     affected: AtomicU64,
+    /// Rows that any of its operators has updated or deleted so far.
+    pub(crate) changed_rows: AtomicUsize,
     pub(crate) draws: crate::draws::Draws,
     /// Sequences that this statement creates. They are not in its catalog yet.
     new_sequences: Mutex<Vec<Arc<SequenceDesc>>>,
@@ -150,6 +152,7 @@ impl Statement {
             present_rows: OnceLock::new(),
             locked_snapshot: OnceLock::new(),
             affected: AtomicU64::new(0),
+            changed_rows: AtomicUsize::new(0),
             draws: Default::default(),
             new_sequences: Mutex::default(),
             nested_writes: Default::default(),

@@ -156,6 +156,33 @@ async fn a_bulk_write_can_be_cancelled_within_a_savepoint() {
     assert_eq!(count(&client, "SELECT count(*) FROM log").await, 9);
 }
 
+/// The other session's timeout shows a wait. The writes have more rows than may stay locked and unwritten.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_large_write_locks_only_its_own_rows() {
+    let cluster = Cluster::start(ClusterKind::Demo, "large-writes").await;
+    let (large, other) = (connect(&cluster.url(0)).await.unwrap(), connect(&cluster.url(0)).await.unwrap());
+    let table = "CREATE TABLE t (id int PRIMARY KEY, pad text);
+        INSERT INTO t SELECT 2 * x, '' FROM generate_series(1, 240000) x; CREATE TABLE one AS SELECT 2 AS rest";
+    large.batch_execute(table).await.unwrap();
+    other.batch_execute("SET lock_timeout = '250ms'").await.unwrap();
+    for write in
+        ["UPDATE t SET pad = 'x' WHERE id % 40 <> 2", "DELETE FROM t USING one WHERE id % 40 <> rest"]
+    {
+        large.batch_execute(&format!("BEGIN ISOLATION LEVEL READ COMMITTED; {write}")).await.unwrap();
+        for id in [80_000, 472_000] {
+            let beside = format!(
+                "BEGIN ISOLATION LEVEL READ COMMITTED; UPDATE t SET pad = 'other' WHERE id = {id} + 2;
+                INSERT INTO t VALUES ({id} + 1, 'other'); ROLLBACK"
+            );
+            other.batch_execute(&beside).await.expect(write);
+            let same = format!("BEGIN ISOLATION LEVEL READ COMMITTED; DELETE FROM t WHERE id = {id}");
+            assert_eq!(code(&other.batch_execute(&same).await.expect_err(write)), "55P03", "{write}");
+            other.batch_execute("ROLLBACK").await.unwrap();
+        }
+        large.batch_execute("ROLLBACK").await.unwrap();
+    }
+}
+
 /// A statement's time covers its retries, its rows, and what the extended protocol leaves to Sync.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn statements_end_with_their_timeout() {

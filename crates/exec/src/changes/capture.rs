@@ -79,6 +79,9 @@ impl Statement {
             Written::Updated(rows, _) => self.count_rows(table, Use::Updated, rows.len()),
             Written::Deleted(rows) => self.count_rows(table, Use::Deleted, rows.len()),
         }
+        if let Written::Updated(old, _) | Written::Deleted(old) = rows {
+            self.changed_rows.fetch_add(old.len(), std::sync::atomic::Ordering::Relaxed);
+        }
         self.note_keys(table.id, &writer.primary, rows);
         if writer.has_commit_timestamps {
             self.note_commit_timestamps(table, writer, rows)?;

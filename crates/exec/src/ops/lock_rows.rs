@@ -10,7 +10,7 @@ use meridian_types::Key;
 
 use super::filter::project;
 use super::groups::columns_of;
-use super::locks::{ROWS_MAX, lock_between, lock_found};
+use super::locks::{UnwrittenLocks, lock_between, lock_found};
 use super::scan::only;
 use super::{BoxOperator, Next, Operator, build};
 use crate::context::Ctx;
@@ -36,7 +36,7 @@ pub(super) struct LockRowsOp<'a> {
     /// Rows that a LIMIT above still takes.
     wanted: usize,
     /// The rows that have come in the order of their keys, and the last of these keys. `None` after any other row.
-    ascending: Option<(usize, Option<Key>)>,
+    ascending: Option<(UnwrittenLocks, Option<Key>)>,
 }
 
 impl<'a> LockRowsOp<'a> {
@@ -54,7 +54,8 @@ impl<'a> LockRowsOp<'a> {
             candidates: Batch::default(),
             next: 0,
             wanted: usize::MAX,
-            ascending: matches!(&plan.tables[..], [table] if table.row_region.is_none()).then_some((0, None)),
+            ascending: matches!(&plan.tables[..], [table] if table.row_region.is_none())
+                .then(Default::default),
         })
     }
 
@@ -82,15 +83,15 @@ impl<'a> LockRowsOp<'a> {
         Ok(keys.iter().map(|key| key.as_ref().is_none_or(|key| have[places[key]])).collect())
     }
 
-    /// `true` if a write has locked so many rows in the order of their keys that it goes on with ranges, as a scan does.
+    /// `true` if a write has so many unwritten rows locked, in the order of their keys, that it goes on with ranges.
     fn takes_range(&mut self, keys: &[Option<Key>], locking: Locking) -> bool {
         let is_bulk =
             self.wanted == usize::MAX && locking.wait == LockWait::Wait && !self.ctx.stmt.planned.locks_rows;
-        let Some((rows, last)) = self.ascending.take().filter(|_| is_bulk) else { return false };
+        let Some((mut unwritten, last)) = self.ascending.take().filter(|_| is_bulk) else { return false };
         let all = || last.iter().chain(keys.iter().flatten());
-        self.ascending =
-            all().is_sorted().then(|| (rows + keys.iter().flatten().count(), all().next_back().cloned()));
-        self.ascending.is_some() && ROWS_MAX.is_reached_by(rows)
+        let is_many = unwritten.add(self.ctx.stmt, keys.iter().flatten().count());
+        self.ascending = all().is_sorted().then(|| (unwritten, all().next_back().cloned()));
+        self.ascending.is_some() && is_many
     }
 
     /// Tries the next candidates, and returns those that are now locked.

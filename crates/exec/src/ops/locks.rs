@@ -4,8 +4,12 @@
 //!   plain read -> condition -> lock by key -> newer than the plain read? the statement is run again, with the locks that it has
 //! ```
 //! So UPDATE, DELETE and FOR UPDATE lock what they change or return, and nothing that they have only looked at.
+//!
+//! A lock of a key takes memory at its leader only until the row's new version is hidden there (docs/decisions/0037).
+//! So a statement that writes its rows as it goes locks by key at any size, and the write buffer bounds that memory.
 
 use std::collections::BTreeMap;
+use std::sync::atomic::Ordering;
 
 use meridian_datum::Result;
 use meridian_kv_api::{LockWait, Locking, ScanRequest};
@@ -17,9 +21,26 @@ use crate::context::Statement;
 use crate::ops::PAGE_ROWS;
 
 tunable! {
-    /// From so many rows on, a scan locks those of a page together with all that lies between them: a lock of each row takes memory
-    /// at the leader.
-    pub(super) const ROWS_MAX: usize = 10_000, small = 4;
+    /// With so many rows locked and not written, an operator locks ranges. A full write buffer has about as many.
+    const UNWRITTEN_MAX: usize = 200_000, small = 4;
+}
+
+/// Estimates how many rows an operator has locked that its statement has not written since.
+#[derive(Default)]
+pub(super) struct UnwrittenLocks {
+    rows: usize,
+    /// [`Statement::changed_rows`] at the last call of `add`.
+    changed: usize,
+}
+
+impl UnwrittenLocks {
+    /// Counts rows that are about to be locked. Returns `true` if the earlier ones are too many to go on by key.
+    pub(super) fn add(&mut self, stmt: &Statement, rows: usize) -> bool {
+        let changed = stmt.changed_rows.load(Ordering::Relaxed);
+        let earlier = self.rows.saturating_sub(changed - self.changed);
+        *self = UnwrittenLocks { rows: earlier + rows, changed };
+        UNWRITTEN_MAX.is_reached_by(earlier)
+    }
 }
 
 /// Locks found rows, which are in order, and the keys between them. Other members of a family stay free.

@@ -13,7 +13,7 @@ use meridian_types::{Key, KeyValues, Span};
 use super::buckets::Merged;
 use super::filter::{keep, limit_value};
 use super::kept_rows::passing_kept;
-use super::locks::{ROWS_MAX, lock_between, lock_found};
+use super::locks::{UnwrittenLocks, lock_between, lock_found};
 use super::partial::Partial;
 use super::points::{PointReader, by_value};
 use super::read_ahead::{self, BytesRead, Page, ReadAhead, Work};
@@ -36,8 +36,7 @@ pub(super) struct ScanOp<'a> {
     locking: Locking,
     /// Ranges are read without locks, and only the rows that pass the filter are then locked.
     locks_matches: bool,
-    /// The number of rows matched that way so far.
-    found: usize,
+    unwritten: UnwrittenLocks,
     /// Locks primary rows of a covering secondary scan.
     primary: Option<RowLocker>,
     state: State,
@@ -117,7 +116,7 @@ impl<'a> ScanOp<'a> {
             reader,
             locking,
             locks_matches,
-            found: 0,
+            unwritten: UnwrittenLocks::default(),
             primary,
             state,
             wanted,
@@ -405,7 +404,7 @@ impl<'a> ScanOp<'a> {
         Ok((if kept.len() == batch.len() { batch } else { batch.gather(&kept) }, keys))
     }
 
-    /// Locks and returns the rows of a page that pass the filter. After many rows it locks ranges instead of keys.
+    /// Locks and returns the rows of a page that pass the filter. After many unwritten rows it locks ranges.
     async fn lock_matching(&mut self, rows: &KeyValues) -> Result<Batch> {
         let (batch, keys) = self.matching(rows).await?;
         // A batch of partitioned DML soon commits, and one lock is much cheaper than one for most rows of a page.
@@ -413,10 +412,9 @@ impl<'a> ScanOp<'a> {
             && self.ctx.stmt.window_of(self.scan).is_some()
             && DENSE_ROWS_MIN.is_reached_by(keys.len());
         // A page of short spans leaves out much that lies between its rows.
-        let is_many = (ROWS_MAX.is_reached_by(self.found) || is_dense)
+        let is_many = (self.unwritten.add(self.ctx.stmt, keys.len()) || is_dense)
             && self.primary.is_none()
             && !matches!(self.state, State::Short(..));
-        self.found += keys.len();
         if is_many && self.locking.wait != LockWait::SkipLocked {
             for keys in by_region(&self.scan.table, keys)? {
                 lock_between(self.ctx.stmt, &keys, self.locking).await?;
