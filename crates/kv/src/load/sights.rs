@@ -44,7 +44,7 @@ impl Load {
         self.overtaken.remove(&sight);
     }
 
-    /// Forgets the cuts of a buffer whose lowest layer was `first`, and which keeps its writes after all. Its sights lie
+    /// Forgets the cuts of a buffer whose lowest layer was `first`, and which keeps its writes. Its sights lie
     /// above that layer, and those of earlier buffers below it.
     pub(super) fn forget_overtaken_above(&mut self, first: u32) {
         self.overtaken.retain(|_, sight| sight.layer <= first);
