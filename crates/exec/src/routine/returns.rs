@@ -115,10 +115,8 @@ impl Run<'_, '_> {
             let (value, from) = assigned.value();
             self.convert(value, &from, &routine.result).await.map(|value| vec![value])
         };
-        // PostgreSQL converts the value of RETURN outside all blocks. Programs of earlier releases run under 15, and may
-        // rely on their handlers.
-        self.is_result_refused =
-            row.is_err() && !routine.desc.returns_set && self.profile.postgres_version.is_18();
+        // PostgreSQL converts the value of RETURN outside all blocks.
+        self.is_result_refused = row.is_err() && !routine.desc.returns_set;
         row
     }
 
