@@ -73,7 +73,7 @@ pub static ASCII_PATTERN: FunctionDef = def("ascii_pattern", &[Any], Any, |_, a|
     Ok(each_text(&a[0], &|pattern| [Alphabet::Ascii.mark(), pattern].concat()))
 });
 
-/// `(pattern)`: the same with ICU's classes, or a pattern of ILIKE with ICU's final sigma.
+/// `(pattern)`: the same with ICU's classes, or a pattern of ILIKE with ICU's lower case.
 pub static ICU_PATTERN: FunctionDef = def("icu_pattern", &[Any], Any, |_, a| {
     Ok(each_text(&a[0], &|pattern| [Alphabet::Icu.mark(), pattern].concat()))
 });

@@ -61,13 +61,9 @@ pub(crate) struct LikePattern {
     alphabet: Alphabet,
 }
 
-/// The lower case that ILIKE compares. ICU's has the final sigma at the end of a word.
+/// The lower case that ILIKE compares. ICU's has the final sigma at the end of a word, and two characters for `İ`.
 fn lowered(text: &str, alphabet: Alphabet) -> String {
-    if alphabet == Alphabet::Icu && text.contains('Σ') {
-        // The dotted capital I stays one character, as in texts without a sigma.
-        return text.replace('İ', "i").to_lowercase();
-    }
-    to_lower(text)
+    if alphabet == Alphabet::Icu { text.to_lowercase() } else { to_lower(text) }
 }
 
 enum Shape {

@@ -340,3 +340,13 @@ fn ranges_share_cells_with_those_that_they_meet() {
     let (kept, left_out) = compare(Class::default_of(Method::Gist, &ty).unwrap(), 30, range, query, &ty);
     assert!(left_out > kept / 2, "{left_out} of {} are spared", kept + left_out);
 }
+
+#[test]
+fn trigrams_find_both_spellings_of_a_dotted_i_under_icu() {
+    let class = Class::named(Method::Gin, "gin_trgm_ops", &DataType::Text).unwrap();
+    for (text, pattern) in [("İzmir", "i\u{307}zmir"), ("i\u{307}zmir", "İzmir")] {
+        let marked = [crate::regex::Alphabet::Icu.mark(), pattern].concat();
+        let search = class.search(0, "~~*", &Datum::from(marked)).unwrap();
+        assert!(search.is_met_by(&tokens(class, &Datum::from(text))), "{pattern} misses {text}");
+    }
+}

@@ -74,7 +74,8 @@ fn search(operator: &str, pattern: &Datum) -> Result<Search> {
         expect_text(pattern).to_owned()
     };
     let (alphabet, pattern) = Alphabet::of(&pattern);
-    let pattern = to_lower(pattern);
+    let is_icu = alphabet == Alphabet::Icu;
+    let pattern = if is_icu { pattern.to_lowercase() } else { to_lower(pattern) };
     let mut chars = pattern.chars();
     let mut found: Vec<Search> = Vec::new();
     let mut end_of_word = |word: &[char]| {
@@ -86,8 +87,8 @@ fn search(operator: &str, pattern: &Datum) -> Result<Search> {
     let mut word = vec![' ', ' '];
     while let Some(c) = chars.next() {
         let letter = if c == '\\' { chars.next().unwrap_or(c) } else { c };
-        // ICU gives a capital sigma either lower case, whereas tokens have only one of them.
-        if matches!(c, '%' | '_') || alphabet == Alphabet::Icu && matches!(letter, 'σ' | 'ς') {
+        // ICU gives a capital sigma either lower case, and `İ` a combining dot. Tokens have one sigma and no dot.
+        if matches!(c, '%' | '_') || is_icu && matches!(letter, 'σ' | 'ς' | '\u{307}') {
             end_of_word(&word);
             word.clear();
             continue;

@@ -83,6 +83,11 @@ impl Binder<'_> {
                 let name = function.def.name;
                 let derived = self.common_collation([&**left, &**array])?;
                 self.check_search(name, derived)?;
+                if let Some(ilike) = self.ilike_for_citext(function, derived)? {
+                    (**left, **array) = (self.text_operand(left)?, self.text_operand(array)?);
+                    *function = Arc::new(ilike);
+                    return self.with_patterns(e, derived);
+                }
                 if has_cases(name) && has_keys(&left.ty()) {
                     return self.with_patterns(e, derived);
                 }
@@ -150,6 +155,10 @@ impl Binder<'_> {
         let derived = self.common_collation(&args)?;
         for a in args.iter_mut().filter(|a| !has_rows(&a.ty())) {
             unlabel(a);
+        }
+        if let Some(ilike) = self.ilike_for_citext(&function, derived)? {
+            let texts = args.iter().map(|a| self.text_operand(a)).collect::<Result<Vec<_>>>()?;
+            return self.ilike(ilike, texts, derived);
         }
         let call = match (name, args.as_slice()) {
             (_, [first, ..]) if !has_keys(&first.ty()) => self.folded(function, args),

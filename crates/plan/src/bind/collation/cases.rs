@@ -3,14 +3,14 @@
 //! Under `"C"`, only the letters of ASCII have them. Release 0.3 had Unicode's there, and its indexes, checks,
 //! generated columns and partitions rely on those. So a definition has ASCII's only below the mark [`ASCII_CASES`],
 //! which new definitions get if it changes their meaning. The same holds for ICU's classes in regular expressions,
-//! and for its final sigma in ILIKE.
+//! for its lower case in ILIKE, and for the collation of LIKE on `citext`.
 
 use std::sync::Arc;
 
 use meridian_catalog::collation::{ASCII_CASES, ASCII_CASES_CLAUSE, DEFAULT};
 use meridian_datum::collation::{ASCII, ASCII_PATTERN, ICU_PATTERN, LOWER, LOWER_EACH, UPPER};
 use meridian_datum::{
-    DataType, Datum, FunctionDef, ResolvedFunction, Result, lookup_function, lookup_operator,
+    CastContext, DataType, Datum, FunctionDef, ResolvedFunction, Result, lookup_function, lookup_operator,
 };
 use meridian_types::Gate;
 use sqlparser::ast;
@@ -63,10 +63,13 @@ fn is_plain(name: &str, pattern: &Datum) -> bool {
     (text.is_ascii() || heeds_case) && !has_escape && !text.contains("[:")
 }
 
-fn has_sigma(pattern: &Datum) -> bool {
+/// `true` for constant patterns of ILIKE that tell ICU's lower case from the simple one. They differ in `Σ` and `İ`.
+fn shows_full_cases(pattern: &Datum) -> bool {
     match pattern {
-        Datum::Array(patterns) => patterns.elements().iter().any(has_sigma),
-        _ => pattern.expect_str().is_some_and(|text| text.contains(['Σ', 'σ', 'ς'])),
+        Datum::Array(patterns) => patterns.elements().iter().any(shows_full_cases),
+        _ => pattern
+            .expect_str()
+            .is_some_and(|text| text.contains(['Σ', 'σ', 'ς', 'İ', 'I', 'i', '\u{307}', '_'])),
     }
 }
 
@@ -116,11 +119,11 @@ impl Binder<'_> {
         derived.oid().is_some_and(|oid| self.collation_rules(oid).is_ok_and(|rules| rules.is_icu))
     }
 
-    /// Gives patterns of ILIKE the final sigma of an ICU collation. Nodes of version 5 would take the mark for text.
-    fn heed_final_sigma(&self, patterns: &mut Expr, ty: DataType, derived: Derived) {
+    /// Gives patterns of ILIKE the lower case of an ICU collation. Nodes of version 5 would take the mark for text.
+    fn heed_full_cases(&self, patterns: &mut Expr, ty: DataType, derived: Derived) {
         if self.is_icu(derived)
             && patterns.ty().same_type(&ty)
-            && patterns.as_const().is_none_or(has_sigma)
+            && patterns.as_const().is_none_or(shows_full_cases)
             && self.ctx.snapshot.has(Gate::Sql6)
             && self.may_use_ascii()
         {
@@ -210,13 +213,40 @@ impl Binder<'_> {
     ) -> Result<Expr> {
         self.check_search(function.def.name, derived)?;
         let Some(cases) = self.cases_of_ilike(derived)? else {
-            self.heed_final_sigma(&mut args[1], DataType::Text, derived);
+            self.heed_full_cases(&mut args[1], DataType::Text, derived);
             return Ok(self.folded(function, args));
         };
         let lowered = args.iter().map(|a| self.cased_by(&LOWER, a, cases)).collect();
         let like = self.folded(like_of(&function)?, lowered);
         let is_implied = implies_unicode(&function, cases, [&args[0], &args[1]]);
         Ok(if is_implied { conjunction(vec![self.folded(function, args), like]) } else { like })
+    }
+
+    /// The ILIKE of texts that takes the place of a LIKE of `citext`, if the collation has other cases than that type.
+    pub(super) fn ilike_for_citext(
+        &self,
+        function: &ResolvedFunction,
+        derived: Derived,
+    ) -> Result<Option<ResolvedFunction>> {
+        let symbol = match (function.def.extension, function.def.name) {
+            ("citext", "~~" | "~~*") => "~~*",
+            ("citext", "!~~" | "!~~*") => "!~~*",
+            _ => return Ok(None),
+        };
+        let differs = self.is_icu(derived) || self.is_c(derived) || self.cases_of_ilike(derived)?.is_some();
+        if !(differs && self.ctx.snapshot.has(Gate::Sql6) && self.may_use_ascii()) {
+            return Ok(None);
+        }
+        lookup_operator(symbol, Some(&DataType::Text), &DataType::Text).map(Some)
+    }
+
+    /// An operand of [`Self::ilike_for_citext`] as a text, or as an array of texts.
+    pub(super) fn text_operand(&mut self, operand: &Expr) -> Result<Expr> {
+        let mut operand = operand.clone();
+        unlabel(&mut operand);
+        let to =
+            if operand.ty().base().is_array() { DataType::array(DataType::Text) } else { DataType::Text };
+        self.built_in_cast(operand, &to, CastContext::Implicit, 0)
     }
 
     /// `text op ANY (patterns)` or `ALL`, where the operator has cases.
@@ -229,7 +259,7 @@ impl Binder<'_> {
             return Ok(e);
         }
         let Some(cases) = self.cases_of_ilike(derived)? else {
-            self.heed_final_sigma(array, texts, derived);
+            self.heed_full_cases(array, texts, derived);
             return Ok(e);
         };
         let like = Expr::AnyAll {
