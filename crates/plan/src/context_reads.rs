@@ -4,9 +4,12 @@
 //! to read all settings of the types that it touches, unless it is known to read fewer.
 
 use meridian_catalog::{CatalogSnapshot, IndexSettings};
+use meridian_datum::func::before_version_6;
 use meridian_datum::plain::element_of;
+use meridian_datum::plain::text_search::{SearchKind, follows_version};
 use meridian_datum::{
-    DataType, Datum, EvalContext, ResolvedFunction, TimeZone, TypeCategory, ValueSetting, Volatility,
+    DataType, Datum, EvalContext, FunctionDef, ResolvedFunction, TimeZone, TypeCategory, ValueSetting,
+    Volatility,
 };
 use meridian_types::Gate;
 
@@ -116,9 +119,9 @@ impl ContextReads {
     /// The inputs of an expression without those of its operands.
     pub(crate) fn of_node(e: &Expr) -> Self {
         match e {
-            Expr::Call { function, args } => {
-                Self::of_call(function, args.iter()).with(Self::despite_label(function.def.name, args))
-            }
+            Expr::Call { function, args } => Self::of_call(function, args.iter())
+                .with(Self::despite_label(function.def.name, args))
+                .with(Self::of_stems(function.def, args)),
             Expr::AnyAll { function, left, array, .. } => {
                 Self::of_call(function, [&**left, &**array].into_iter())
             }
@@ -183,9 +186,29 @@ impl ContextReads {
             ("format", [format, ..]) if constant_text(format).is_none_or(|text| text.contains('I')) => {
                 Self::VERSION
             }
-            ("quote_ident", _) => Self::VERSION,
+            ("quote_ident" | "ts_headline", _) => Self::VERSION,
             _ => Self::NONE,
         }
+    }
+
+    /// The version, if a call may stem words that PostgreSQL 15 and 18 stem differently.
+    fn of_stems(def: &FunctionDef, args: &[Expr]) -> Self {
+        let Some(first) = args.first() else { return Self::NONE };
+        let stems = match def.name {
+            "@@" => first.ty().base().is_string(),
+            "array_to_tsvector" => false,
+            "ts_lexize" | "meridian_search_query" => true,
+            name => name.ends_with("to_tsvector") || name.ends_with("to_tsquery"),
+        };
+        // The functions of cluster version 5 have one set of stems.
+        if !stems || before_version_6(def).is_some_and(|earlier| std::ptr::eq(earlier, def)) {
+            return Self::NONE;
+        }
+        let is_config = SearchKind::of_type(&first.ty()) == Some(SearchKind::Configuration);
+        if is_config && first.as_const().is_some_and(|config| !follows_version(config)) {
+            return Self::NONE;
+        }
+        Self::VERSION
     }
 
     fn of_zone_name(name: &str) -> Self {

@@ -11,6 +11,7 @@ use snowball_stemmers_rs::Algorithm as Newer;
 use crate::characters::to_lower;
 use crate::edition::Edition;
 use crate::parser::Kind;
+use crate::stem::Stem;
 
 /// Longer words are no words of any language.
 const STEMMED_BYTES_MAX: usize = 1000;
@@ -31,56 +32,6 @@ pub struct Config {
     /// The language whose dictionary takes words of ASCII letters.
     ascii: &'static str,
     stemmer: Option<Stem>,
-}
-
-/// A stemmer of one of two releases of Snowball. PostgreSQL 15's is between them: the older one has fewer languages, and the newer
-/// one stems some of them in another way.
-#[derive(Clone, Copy, Debug)]
-enum Stem {
-    Older(Older),
-    Newer(Newer),
-}
-
-impl Stem {
-    /// The stem that PostgreSQL's release gives.
-    fn corrected(self, word: &str) -> String {
-        let stem = match self {
-            // It reads `ё` as `е`, which is how most texts spell it.
-            Stem::Older(Older::Russian) if word.contains('ё') => self.stem(&word.replace('ё', "е")),
-            // It treats a diaeresis as the newer release does, but lacks that one's rules for these endings.
-            Stem::Older(Older::French)
-                if word.contains(['ë', 'ï'])
-                    && !["ais", "aise", "aises", "oux"].into_iter().any(|ending| word.ends_with(ending)) =>
-            {
-                Stem::Newer(Newer::French).stem(word)
-            }
-            Stem::Newer(Newer::Lithuanian) => self.without_er(word).unwrap_or_else(|| self.stem(word)),
-            _ => self.stem(word),
-        };
-        // A word may consist of an ending alone, and an empty lexeme could not be read from its text again.
-        if stem.is_empty() { word.to_owned() } else { stem }
-    }
-
-    /// The stem of a Lithuanian word whose ending begins with `er`. The newer release lacks those endings, so one of
-    /// the same length with `en` takes their place.
-    fn without_er(self, word: &str) -> Option<String> {
-        let (start, rest) = word.rsplit_once("er")?;
-        let twin = match rest {
-            "s" | "į" | "ų" => "enį",
-            "ia" | "ie" | "ys" => "enie",
-            "iai" | "imi" | "ims" | "yje" | "yse" => "enyje",
-            _ => return None,
-        };
-        // A short word keeps the beginning of its ending.
-        Some(self.stem(&format!("{start}{twin}"))).filter(|stem| stem.len() <= start.len())
-    }
-
-    fn stem(self, word: &str) -> String {
-        match self {
-            Stem::Older(language) => rust_stemmers::Stemmer::create(language).stem(word).into_owned(),
-            Stem::Newer(language) => snowball_stemmers_rs::Stemmer::create(language).stem(word).into_owned(),
-        }
-    }
 }
 
 /// What a dictionary makes of a word.
@@ -208,6 +159,11 @@ impl Config {
         !self.stop_words().is_empty()
     }
 
+    /// `true` if [`Edition::Of18`] has other stems for some of the parser's tokens.
+    pub fn has_stems_of_18(&self) -> bool {
+        self.stemmer.is_some_and(Stem::differs_in_18)
+    }
+
     /// What the dictionary of this configuration makes of a word.
     pub fn lexize(&self, word: &str) -> Lexized {
         self.lexize_without(self, word, Edition::Current)
@@ -227,6 +183,7 @@ impl Config {
         Lexized::Lexeme(match edition {
             Edition::Earlier => stemmer.stem(&word),
             Edition::Current => stemmer.corrected(&word),
+            Edition::Of18 => stemmer.stem_in_18(&word),
         })
     }
 

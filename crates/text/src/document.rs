@@ -241,7 +241,7 @@ impl<'a> Document<'a> {
         for entry in other.entries {
             let moved = entry.positions.iter().map(|p| Position::new(usize::from(p.place) + shift, p.weight));
             let mut moved: Vec<Position> = moved.collect();
-            if edition == Edition::Current && moved.last().is_some_and(|p| p.place == POSITION_MAX) {
+            if edition != Edition::Earlier && moved.last().is_some_and(|p| p.place == POSITION_MAX) {
                 let is_full = |at: usize| self.entries[at].positions.iter().any(|p| p.place == POSITION_MAX);
                 moved.dedup_by_key(|p| p.place);
                 if self.find(&entry.word).is_ok_and(is_full) {

@@ -8,4 +8,6 @@ pub enum Edition {
     /// Joined documents keep the greatest weight at the last position.
     Earlier,
     Current,
+    /// The current rules with the stems of PostgreSQL 18. An index that has them records its `postgres_version`.
+    Of18,
 }

@@ -80,7 +80,7 @@ fn pairs(text: &str, edition: Edition) -> Result<Vec<(String, String)>> {
             return Err(malformed());
         }
         while chars.next_if(|c| is_space(*c)).is_some() {}
-        let is_current = edition == Edition::Current;
+        let is_current = edition != Edition::Earlier;
         if is_current && chars.clone().take(2).eq(['E', '\'']) {
             chars.next();
         }
@@ -216,7 +216,7 @@ struct Fragment {
 fn entries<'t>(config: &dyn Lexizer, text: &'t str, query: &Query) -> Vec<Entry<'t>> {
     let mut entries: Vec<Entry<'t>> = Vec::new();
     let mut place = 0;
-    let bytes_max = if config.edition() == Edition::Current { WORD_BYTES_MAX } else { usize::MAX };
+    let bytes_max = if config.edition() != Edition::Earlier { WORD_BYTES_MAX } else { usize::MAX };
     for token in tokens(text).by(config.edition()).filter(|token| token.text.len() <= bytes_max) {
         meridian_budget::tick(16 * query.items.len());
         let mut entry = Entry {

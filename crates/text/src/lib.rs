@@ -26,6 +26,7 @@ mod query_stored;
 mod query_text;
 mod rank;
 mod rewrite;
+mod stem;
 #[cfg(test)]
 mod tests;
 

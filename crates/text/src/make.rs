@@ -56,7 +56,7 @@ impl<'c> Collector<'c> {
 
 /// Calls `take` for each word of a text, with `None` for stop words.
 fn each_lexeme(config: &dyn Lexizer, text: &str, mut take: impl FnMut(Option<String>)) {
-    let bytes_max = if config.edition() == Edition::Current { WORD_BYTES_MAX } else { usize::MAX };
+    let bytes_max = if config.edition() != Edition::Earlier { WORD_BYTES_MAX } else { usize::MAX };
     for token in tokens(text).by(config.edition()) {
         // PostgreSQL ignores words that no document can have.
         if token.text.len() > WORD_BYTES_MAX {

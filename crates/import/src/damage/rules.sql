@@ -64,13 +64,13 @@ WITH RECURSIVE rel AS (
         format('%I <> %s', attname, rounded) condition
     WHERE relkind = 'r' AND atttypid = 'numeric'::regtype AND atttypmod >= 0 AND attgenerated = ''
     UNION ALL
-    -- A column that reads settings can't be compared in this session.
+    -- A column that reads settings can't be compared in this session. The version is normally the database's.
     SELECT col.oid, 0, 'row', format('have an outdated value in the generated column %I', attname), condition,
         format('UPDATE %s SET %I = DEFAULT WHERE %s;', source, attname, condition)
     FROM col JOIN pg_attrdef e ON e.adrelid = col.oid AND e.adnum = attnum,
         format('%I::text IS DISTINCT FROM (%s)::%s::text', attname, pg_get_expr(e.adbin, e.adrelid), type) condition
     WHERE relkind = 'r' AND attgenerated = 's' AND (name, attname::text) NOT IN (
-        SELECT s.relation, s.name FROM meridian.stored_expressions() s WHERE s.kind = 'column')
+        SELECT s.relation, s.name FROM meridian.stored_expressions() s WHERE s.kind = 'column' AND s.setting <> 'postgres_version')
     UNION ALL
     SELECT rel.oid, 0, 'row', format('violate the check %I', k.conname),
         format('(%s) IS FALSE', pg_get_expr(k.conbin, k.conrelid)), CASE WHEN k.oid IN (SELECT oid FROM changeable) THEN '' END

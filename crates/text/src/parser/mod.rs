@@ -167,7 +167,7 @@ impl<'a> Tokens<'a> {
     /// The characters that continue a word, beside ASCII letters and digits.
     fn continues(&self, c: Option<char>) -> bool {
         is_alpha(c)
-            || c.is_some_and(|c| if self.edition == Edition::Current { is_mark(c) } else { was_mark(c) })
+            || c.is_some_and(|c| if self.edition == Edition::Earlier { was_mark(c) } else { is_mark(c) })
     }
 
     fn char_at(&self, at: usize) -> Option<char> {

@@ -218,8 +218,27 @@ enum Mapping {
     Defined(u32, Vec<Step>),
 }
 
+/// The edition of a function under the session's version.
+pub(super) fn in_version(ctx: &EvalContext, edition: Edition) -> Edition {
+    if edition == Edition::Current && ctx.postgres_version().is_18() { Edition::Of18 } else { edition }
+}
+
+/// `false` if this value of `regconfig` gives the same lexemes under each version.
+pub fn follows_version(value: &Datum) -> bool {
+    let differs = |step: &Step| match step.dictionary {
+        Dictionary::Words { stemmer, .. } => {
+            Config::numbered(stemmer.into()).is_none_or(Config::has_stems_of_18)
+        }
+        Dictionary::Unaccent => false,
+    };
+    let Some(oid) = oid_in(value) else { return false };
+    let steps = Step::of_built_in(oid).or_else(|| Some(steps_in(value, oid)?.collect()));
+    steps.is_none_or(|steps| steps.iter().any(differs))
+}
+
 /// The configuration that a function was given.
-pub(super) fn config(value: &Datum, edition: Edition) -> Result<Configuration> {
+pub(super) fn config(ctx: &EvalContext, value: &Datum, edition: Edition) -> Result<Configuration> {
+    let edition = in_version(ctx, edition);
     let oid = oid(expect_plain(value).bytes());
     let own = || Some(Mapping::Defined(oid, steps_in(value, oid)?.collect()));
     let mapping = config_with_oid(oid).map(Mapping::BuiltIn).or_else(own);
@@ -228,6 +247,7 @@ pub(super) fn config(value: &Datum, edition: Edition) -> Result<Configuration> {
 
 /// The configuration of the session.
 pub(super) fn own_config(ctx: &EvalContext, edition: Edition) -> Result<Configuration> {
+    let edition = in_version(ctx, edition);
     if !ctx.formats.has_users_text_search {
         return Ok(Configuration { mapping: Mapping::BuiltIn(ctx.formats.text_search), edition });
     }

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use meridian_text::{Kind, tokens};
+use meridian_text::{Kind, Lexizer, tokens};
 
 use super::documents::{lexemes, text_array};
 use super::*;
@@ -66,7 +66,7 @@ fn debugged(config: &Configuration, text: &Datum) -> SetRows {
         let names = own().map(name).collect();
         // As in PostgreSQL, the first answer is shown even if it is that of a filter.
         let (dictionary, answer) = own()
-            .find_map(|step| Some((step, step.dictionary.lexize(token.text, Edition::Current)?)))
+            .find_map(|step| Some((step, step.dictionary.lexize(token.text, config.edition())?)))
             .unzip();
         vec![
             Datum::from(alias),
@@ -101,8 +101,8 @@ pub(crate) const FUNCTIONS: &[SetDef] = &[
     set_def("ts_parse", &[Oid, Text], PARSED, |_, a| parsed(a)),
     set_def("ts_token_type", &[Text], TOKEN_TYPES, |_, a| token_types(a)),
     set_def("ts_token_type", &[Oid], TOKEN_TYPES, |_, a| token_types(a)),
-    set_def("ts_debug", &[CONFIG, Text], DEBUGGED, |_, a| {
-        Ok(debugged(&config(&a[0], Edition::Current)?, &a[1]))
+    set_def("ts_debug", &[CONFIG, Text], DEBUGGED, |ctx, a| {
+        Ok(debugged(&config(ctx, &a[0], Edition::Current)?, &a[1]))
     }),
     set_def("ts_debug", &[Text], DEBUGGED, |ctx, a| Ok(debugged(&own_config(ctx, Edition::Current)?, &a[0]))),
 ];
