@@ -10,7 +10,7 @@
 use std::cmp::Ordering;
 use std::hash::{Hash, Hasher};
 
-use crate::array::ArrayValue;
+use crate::array::{ArrayValue, Dimension};
 use crate::datum::Datum;
 
 /// Floats in PostgreSQL's order.
@@ -172,6 +172,7 @@ impl PartialEq for Datum {
         match (self, other) {
             (Datum::Int(a), Datum::Int(b)) => a == b,
             (Datum::Text(a), Datum::Text(b)) => a == b,
+            (Datum::Array(a), Datum::Array(b)) => **a == **b,
             _ => self.cmp(other) == Ordering::Equal,
         }
     }
@@ -217,12 +218,38 @@ impl Hash for Datum {
 }
 
 impl Ord for ArrayValue {
-    /// `array_cmp`: elements first, then their number, then the dimensions.
+    /// The order of keys: elements first, then their number, then each dimension's length and lower bound.
     fn cmp(&self, other: &ArrayValue) -> Ordering {
         self.elements().cmp(other.elements()).then_with(|| {
             let (a, b) = (self.dimensions(), other.dimensions());
-            a.len().cmp(&b.len()).then_with(|| a.cmp(b))
+            a.len().cmp(&b.len()).then_with(|| compare_shapes(a, b))
         })
+    }
+}
+
+/// PostgreSQL compares all lengths before any lower bound, but stored keys alternate between them. Sorts and indexes
+/// must agree, so two shapes that these rules order differently fail the statement, as [`compare_fields`] does.
+fn compare_shapes(a: &[Dimension], b: &[Dimension]) -> Ordering {
+    let order = a.cmp(b);
+    if a.iter().map(|d| d.len).cmp(b.iter().map(|d| d.len)).then(order) != order {
+        let what = "the order of arrays with equal elements whose lengths and lower bounds both differ";
+        std::panic::resume_unwind(Box::new(crate::SqlError::unsupported(what)));
+    }
+    order
+}
+
+impl Datum {
+    /// `true` if the value holds an array whose order may be refused. Of two such shapes, one has a lower bound other
+    /// than 1 before its last two dimensions.
+    pub fn may_lack_order(&self) -> bool {
+        match self {
+            Datum::Array(array) => {
+                array.dimensions().iter().rev().skip(2).any(|d| d.lower != 1)
+                    || array.elements().iter().any(Datum::may_lack_order)
+            }
+            Datum::Record(fields) => fields.iter().any(Datum::may_lack_order),
+            _ => false,
+        }
     }
 }
 
@@ -234,7 +261,7 @@ impl PartialOrd for ArrayValue {
 
 impl PartialEq for ArrayValue {
     fn eq(&self, other: &ArrayValue) -> bool {
-        self.cmp(other) == Ordering::Equal
+        self.elements().cmp(other.elements()).is_eq() && self.dimensions() == other.dimensions()
     }
 }
 

@@ -54,7 +54,11 @@ pub fn plan_statement(ctx: &PlanContext<'_>, statement: &ParsedStatement) -> Res
 /// A timeout or a lack of memory on the node ends planning at any tick.
 pub(crate) fn contain<T>(f: impl FnOnce() -> Result<T>) -> Result<T> {
     std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| meridian_datum::interruptible(usize::MAX, f)))
-        .unwrap_or_else(|_| Err(SqlError::internal("this statement could not be planned")))
+        .unwrap_or_else(|panic| match panic.downcast::<SqlError>() {
+            // A comparison of constants has no other way to raise its error.
+            Ok(error) => Err(*error),
+            Err(_) => Err(SqlError::internal("this statement could not be planned")),
+        })
 }
 
 fn plan(ctx: &PlanContext<'_>, statement: &ParsedStatement) -> Result<PlannedStatement> {

@@ -110,6 +110,20 @@ evaluators!(plain, same);
 evaluators!(floats, mixed_floats);
 evaluators!(times, mixed_times);
 
+/// The equality of arrays does not ask for their order, which [some lack](Datum::may_lack_order).
+mod arrays {
+    pub(super) use super::plain::{ge, gt, le, lt};
+    use super::{Datum, EvalContext, Result};
+
+    pub(super) fn eq(_: &EvalContext, a: &[Datum]) -> Result<Datum> {
+        Ok(Datum::Bool(a[0] == a[1]))
+    }
+
+    pub(super) fn ne(_: &EvalContext, a: &[Datum]) -> Result<Datum> {
+        Ok(Datum::Bool(a[0] != a[1]))
+    }
+}
+
 const fn row(
     symbol: &'static str,
     args: &'static [Ty],
@@ -172,7 +186,7 @@ comparisons! {
     plain Jsonb Jsonb;
     plain Oid Oid;
     plain OidVector OidVector;
-    plain AnyArray AnyArray;
+    arrays AnyArray AnyArray;
     plain AnyEnum AnyEnum;
     plain Record Record;
 }

@@ -356,15 +356,20 @@ fn read(
     Ok(out)
 }
 
-/// The rows without large values.
+/// `false` for large values, and for those that could fail a sort.
+fn is_comparable(value: &Datum) -> bool {
+    StandIn::of(value).is_none() && !value.may_lack_order()
+}
+
+/// The rows whose values can all be compared.
 fn comparable(mut rows: Vec<Vec<Datum>>) -> Vec<Vec<Datum>> {
-    rows.retain(|row| row.iter().all(|value| StandIn::of(value).is_none()));
+    rows.retain(|row| row.iter().all(is_comparable));
     rows
 }
 
 /// Pairs the values that can be compared with the pieces of their rows.
 fn spread(values: &[Vec<Datum>], sampled: &[Row]) -> Spread<Vec<Datum>> {
-    let is_known = |row: &[Datum]| row.iter().all(|value| !value.is_null() && StandIn::of(value).is_none());
+    let is_known = |row: &[Datum]| row.iter().all(|value| !value.is_null() && is_comparable(value));
     let known = values.iter().zip(sampled).filter(|(values, _)| is_known(values));
     Spread::new(known.map(|(values, row)| (values.clone(), row.piece)).collect())
 }
