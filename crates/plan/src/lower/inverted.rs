@@ -4,12 +4,14 @@
 //! narrows them is good enough: a conjunction needs one part that can be searched for, a disjunction all of them.
 
 use meridian_catalog::IndexDesc;
+use meridian_datum::collation::ICU_PATTERN;
 use meridian_datum::inverted::Class;
 use meridian_datum::{DataType, Result};
 
 use super::access::types_of;
 use super::spans::is_value;
 use super::{Lowerer, plan};
+use crate::collated;
 use crate::expr::Expr;
 use crate::logical::{ColId, ColSet, Conjuncts, Get, Order};
 use crate::optimize::{Guide, strip_relabel};
@@ -75,7 +77,14 @@ impl Terms<'_> {
             // `LIKE ANY` and `@> ANY` of a list are disjunctions.
             Expr::AnyAll { all: false, function, left, array } if self.takes_patterns => {
                 let ty = array.ty().element()?;
-                let queries: Vec<Expr> = match &**array {
+                // A collation's mark on the list belongs to each of its patterns.
+                let (array, is_marked) = match &**array {
+                    Expr::Call { function, args } if std::ptr::eq(function.def, &ICU_PATTERN) => {
+                        (&args[0], true)
+                    }
+                    other => (other, false),
+                };
+                let queries: Vec<Expr> = match array {
                     Expr::Array { elements, .. } if !elements.iter().any(|e| e.ty().is_array()) => {
                         elements.clone()
                     }
@@ -87,7 +96,11 @@ impl Terms<'_> {
                         .map(|v| Expr::Const(v.clone(), ty.clone()))
                         .collect(),
                 };
-                let terms = queries.iter().map(|query| self.term(left, function.def.name, query));
+                let marked = |query: Expr| {
+                    if is_marked { collated::call(&ICU_PATTERN, vec![query], ty.clone()) } else { query }
+                };
+                let terms =
+                    queries.into_iter().map(marked).map(|query| self.term(left, function.def.name, &query));
                 terms.collect::<Option<Vec<_>>>().filter(|terms| !terms.is_empty()).map(Sought::Any)
             }
             _ => None,
