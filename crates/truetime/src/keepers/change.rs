@@ -63,7 +63,7 @@ impl ClusterTime {
         match &self.set.stage {
             Stage::Settled => None,
             Stage::Preparing(next) => {
-                // Former keepers may have run ahead of UTC, and their hull would stop all nodes.
+                // The hull of keepers that are far from UTC would stop all nodes.
                 let fits = |(theirs, _)| now.is_some_and(|now| are_close(now, theirs));
                 let is_ready =
                     is_ready && (self.set.current != Source::Utc || self.read(next, mono).is_some_and(fits));

@@ -218,6 +218,13 @@ impl Keeper {
         }
     }
 
+    /// Sets the clock, if its earlier promises allow a jump either way.
+    pub(super) fn go_to(&mut self, time: Timestamp, mono: Mono) {
+        if self.silence.is_some() && self.may_go_back {
+            self.set(time, 0, mono);
+        }
+    }
+
     /// Slews or jumps towards the target, and begins or ends a silence.
     pub(super) fn steer(&mut self, target: Option<Target>, mono: Mono) {
         let is_overdue = mono.since(self.targeted) > PROMISE;

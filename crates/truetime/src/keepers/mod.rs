@@ -266,6 +266,7 @@ impl ClusterTime {
         if set.number <= self.set.number {
             return;
         }
+        let was_keeper = self.is_keeper();
         (self.set, self.waits) = (set, Waits::default());
         let past = self.set.recovered_past;
         if past > Timestamp::ZERO {
@@ -275,6 +276,10 @@ impl ClusterTime {
             }
         }
         self.reconsider(moment);
+        // Nothing steers former keepers while the cluster is on UTC, and they would follow each other's drift.
+        if !was_keeper && self.set.current == Source::Utc {
+            self.keeper.iter_mut().for_each(|keeper| keeper.go_to(moment.time_of_day(), moment.mono));
+        }
     }
 
     /// The oscillator has skipped ahead after a break.

@@ -313,6 +313,11 @@ fn former_keepers_alone(world: &mut World) -> Outcome {
 }
 
 fn to_utc_and_back(world: &mut World) -> Outcome {
+    by_way_of_utc(world, 0)
+}
+
+/// All oscillators gain so much while the cluster is on UTC.
+pub(super) fn by_way_of_utc(world: &mut World, gain: u64) -> Outcome {
     set_systems(world, 0);
     // The cluster's time is 30 ms from UTC, and each node's source is off by its own amount.
     let (keepers, utc) = (world.wanted.clone(), lead(world) + 30 * MS as i64);
@@ -327,6 +332,9 @@ fn to_utc_and_back(world: &mut World) -> Outcome {
         let is_changed = world.run_until(30 * SECOND, is_sound)?;
         world.run(5 * SECOND)?;
         demand(is_changed, "the source does not change")?;
+        if world.wanted == Source::Utc {
+            world.machines.iter_mut().for_each(|machine| machine.mono_offset += gain as i64);
+        }
     }
     world.must_read.clear();
     for at in world.all() {

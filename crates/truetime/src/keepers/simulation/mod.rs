@@ -5,7 +5,7 @@ mod world;
 
 use meridian_types::Duration;
 
-use self::episodes::{EPISODES, Episode, heal, set_systems};
+use self::episodes::{EPISODES, Episode, by_way_of_utc, heal, set_systems};
 use self::world::{Failure, MS, Outcome, SECOND, World};
 use super::planted::Bug;
 
@@ -102,6 +102,14 @@ fn time_returns_within_eleven_seconds_of_a_loss_of_power() {
     set_systems(&mut world, -(3_600 * SECOND as i64));
     world.all().into_iter().for_each(|at| world.start(at));
     assert!(world.run_until(11 * SECOND, |world| world.reading(0).is_some()).unwrap());
+}
+
+/// An oscillator that is fast by 50 ppm gains over 4 s in a day.
+#[test]
+fn former_keepers_take_over_again_after_a_day_on_utc() {
+    for seed in 0..3 {
+        by_way_of_utc(&mut founded(seed, None).unwrap(), 4 * SECOND).unwrap();
+    }
 }
 
 #[test]

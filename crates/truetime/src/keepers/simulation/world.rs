@@ -31,7 +31,7 @@ pub(super) struct Machine {
     starts: u64,
     pub(super) rate_ppm: i64,
     /// Is added to the oscillator's count.
-    mono_offset: i64,
+    pub(super) mono_offset: i64,
     pub(super) system_offset: i64,
     /// The error that its source of UTC claims, and the one that it has.
     pub(super) utc: Option<(u64, i64)>,
