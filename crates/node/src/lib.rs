@@ -59,7 +59,7 @@ mod upkeep;
 
 pub use actions::Work;
 pub use background::Hurry;
-pub use clock::ceiling::CeilingFile;
+pub use clock::ceiling::{CeilingFile, CeilingStore};
 pub use clock::chronyd::DEFAULT_CHRONYD;
 pub use clock::keeping::needs_utc;
 pub use clock::oscillator::{Oscillator, detects_migrations};

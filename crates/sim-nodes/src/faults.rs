@@ -8,6 +8,7 @@ use rand::rngs::SmallRng;
 use rand::{Rng, SeedableRng};
 
 use crate::hiccups::Hiccups;
+use crate::own_time::SYSTEM_ERROR_NS;
 use crate::time::absolute;
 use crate::world::World;
 
@@ -123,6 +124,10 @@ impl Faults {
                 let ms = self.rng.random_range(50..8_000);
                 self.heal_after(now, ms, Healing::Links);
                 "one way"
+            }
+            _ if world.masters.is_empty() => {
+                world.host(victim).set_clock_offset(self.rng.random_range(-SYSTEM_ERROR_NS..SYSTEM_ERROR_NS));
+                "system clock"
             }
             _ => {
                 let number = self.rng.random_range(0..world.masters.len());

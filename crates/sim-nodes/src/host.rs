@@ -14,7 +14,7 @@ use meridian_session::SessionFactory;
 use meridian_shard::ReplicaStatus;
 use meridian_site::SiteConfig;
 use meridian_storage::{CrashPoint, MemoryEngine};
-use meridian_types::{NodeId, Spoken};
+use meridian_types::{NodeId, Spoken, TtInterval};
 use parking_lot::Mutex;
 use rand::rngs::SmallRng;
 use rand::{Rng, SeedableRng};
@@ -26,8 +26,9 @@ use crate::admin::WorldAdmin;
 use crate::disk::{Disks, Trouble, Troubles};
 use crate::globe::GlobeOptions;
 use crate::network::{Arrivals, Network};
+use crate::own_time::Ceiling;
 use crate::planted::Planted;
-use crate::time::{Master, Way};
+use crate::time::{Master, TimeOfDay, Way};
 
 /// How often a clock asks its masters, and how long it does without an answer.
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
@@ -100,6 +101,7 @@ pub(crate) struct Host {
     surroundings: Surroundings,
     data: Arc<MemoryEngine>,
     log: Arc<MemoryEngine>,
+    ceiling: Ceiling,
     trouble: Troubles,
     clock_offset: Arc<AtomicI64>,
     request: BootstrapRequest,
@@ -126,6 +128,7 @@ impl Host {
             surroundings: surroundings.clone(),
             data: Arc::default(),
             log: Arc::default(),
+            ceiling: Ceiling::default(),
             trouble: Arc::default(),
             clock_offset: Arc::default(),
             request,
@@ -175,19 +178,19 @@ impl Host {
         let node = self.me.node;
         let runtime = still_runtime();
         let entered = runtime.enter();
-        let masters = &self.surroundings.masters;
+        let (masters, time) = (&self.surroundings.masters, TimeOfDay::new(now, &self.clock_offset));
         let ways: Vec<Box<dyn TimeMaster>> = masters
             .iter()
             .enumerate()
-            .map(|(number, master)| {
-                Box::new(Way::new(number, master, now, &self.clock_offset, self.rng.random())) as Box<_>
-            })
+            .map(|(number, master)| Box::new(Way::new(number, master, &time, self.rng.random())) as Box<_>)
             .collect();
         let oscillator = Oscillator::of_runtime(
             self.rng.random_range(-1_000_000_000..1_000_000_000),
             self.rng.random_range(-80..80),
         );
         let clock = NodeClock::new(oscillator, &ways, PATIENCE);
+        clock.simulate_system_clock(move || time.now());
+        clock.keep_ceiling_in(self.ceiling.clone());
         #[cfg(feature = "planted-bugs")]
         if let Some(bug) = self.surroundings.planted.clock {
             clock.plant(bug);
@@ -288,6 +291,7 @@ impl Host {
         let snapshots = self.snapshots();
         let Some(process) = self.process.take() else { return };
         self.past_snapshots = snapshots;
+        self.ceiling = self.ceiling.crash();
         self.surroundings.faces.lock().remove(&self.me.node);
         let Process { runtime, member, discipline, .. } = process;
         let handle = runtime.handle().clone();
@@ -351,7 +355,7 @@ impl Host {
         }
     }
 
-    /// From now on all time masters are off by so much, for this node alone.
+    /// From now on its system clock and all time masters are off by so much, for this node alone.
     pub(crate) fn set_clock_offset(&self, nanos: i64) {
         self.clock_offset.store(nanos, Ordering::Relaxed);
     }
@@ -361,6 +365,13 @@ impl Host {
             let _entered = process.runtime.enter();
             process.member.node.clock().now().tt.is_some()
         })
+    }
+
+    /// What its clock shows, unless it is unsure or stands still.
+    pub(crate) fn reading(&self) -> Option<TtInterval> {
+        let process = self.process.as_ref().filter(|process| process.behind == 0)?;
+        let _entered = process.runtime.enter();
+        process.member.node.clock().now().tt
     }
 
     /// See [`Member::accept_clock`].

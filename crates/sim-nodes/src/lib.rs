@@ -36,7 +36,8 @@
 //! [`no_silent_outage`] mixes faults, and compares what is served with the alerts and with readiness.
 //!
 //! *Clocks.* In [`wrong_clocks()`] time sources jump, are set back, or differ between nodes. In [`future()`] a cluster
-//! starts in the future, destroys nothing there, and comes back by a time shift.
+//! starts in the future, destroys nothing there, and comes back by a time shift. With a [`TimeSource`] the usual run
+//! has keepers, and checks T-1.
 //!
 //! *Links.* [`sick_links()`] checks that leaders give way on lossy links alone, and that a third node bridges a cut.
 //!
@@ -78,6 +79,7 @@ mod liveness;
 mod moves;
 mod network;
 mod operator;
+mod own_time;
 mod place;
 mod planted;
 mod poller;
@@ -113,6 +115,7 @@ pub use globe::{
 pub use globe::{merges, short_borders};
 pub use liveness::{equally_slow, liveness, no_silent_outage};
 pub use moves::{Moved, Moves, moves};
+pub use own_time::TimeSource;
 pub use planted::Planted;
 pub use poller::poller;
 pub use results::results;

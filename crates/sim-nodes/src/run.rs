@@ -19,6 +19,7 @@ use crate::disk::DiskFaults;
 use crate::faults::Faults;
 use crate::leftovers::forget_past;
 use crate::operator::{Done, operate};
+use crate::own_time::{SourceChanges, TimeSource};
 use crate::place::NodePlace;
 use crate::planted::Planted;
 use crate::sick_links::LinkFaults;
@@ -52,6 +53,8 @@ pub struct Options {
     pub misses: bool,
     /// Whether links also lose packets or are cut singly, and nodes probe them.
     pub sick_links: bool,
+    /// Where the nodes get their time.
+    pub source: TimeSource,
 }
 
 impl Default for Options {
@@ -65,6 +68,7 @@ impl Default for Options {
             faults: true,
             misses: false,
             sick_links: false,
+            source: TimeSource::Masters,
         }
     }
 }
@@ -207,7 +211,7 @@ impl Run {
     fn new(seed: u64, options: &Options, planted: Planted) -> Run {
         let mut rng = stream(seed, 1);
         let chosen = [3, 3, 4, 5][rng.random_range(0..4)];
-        let world = World::new(options.nodes.unwrap_or(chosen), &mut rng, planted);
+        let world = World::with_source(options.nodes.unwrap_or(chosen), &mut rng, planted, options.source);
         if options.misses {
             let one_in = rng.random_range(6..30);
             world.miss_caches(&mut rng, one_in);
@@ -253,6 +257,7 @@ impl Run {
         let mut disk_faults = DiskFaults::new(stream(self.seed, 50));
         let mut link_faults =
             options.sick_links.then(|| LinkFaults::new(&self.world, stream(self.seed, 151)));
+        let mut changes = (options.source == TimeSource::Changing).then(SourceChanges::default);
         let mut operator = None;
         if options.faults {
             let work = operate(self.places.clone(), stream(self.seed, 4), done.clone());
@@ -269,6 +274,9 @@ impl Run {
             }
             if let Some(kind) = link_faults.as_mut().and_then(|faults| faults.tick(&self.world)) {
                 *faults.counts.entry(kind).or_default() += 1;
+            }
+            if changes.as_mut().is_some_and(|changes| changes.tick(&self.world)) {
+                *faults.counts.entry("change of source").or_default() += 1;
             }
             if let Some(rng) = &mut self.blocks
                 && rng.random_ratio(1, 1_000)

@@ -22,6 +22,28 @@ pub(crate) fn absolute(ms: u64) -> Timestamp {
     Timestamp::from_nanos(BEGINNING_NS + ms * 1_000_000)
 }
 
+/// Absolute time as one host sees it.
+#[derive(Clone)]
+pub(crate) struct TimeOfDay {
+    /// When the host's clock started to count, and the milliseconds of the run then.
+    origin: (Instant, u64),
+    /// Its system clock and all masters are off by so many nanoseconds, for this host alone.
+    offset: Arc<AtomicI64>,
+}
+
+impl TimeOfDay {
+    /// Of the host whose runtime this is called in, at `ms` of the run.
+    pub(crate) fn new(ms: u64, offset: &Arc<AtomicI64>) -> TimeOfDay {
+        TimeOfDay { origin: (Instant::now(), ms), offset: offset.clone() }
+    }
+
+    pub(crate) fn now(&self) -> Timestamp {
+        let (started, ms) = self.origin;
+        let now = absolute(ms) + started.elapsed().into();
+        Timestamp::from_nanos(now.as_nanos().saturating_add_signed(self.offset.load(Ordering::Relaxed)))
+    }
+}
+
 /// A time master, whose behaviour may change.
 pub(crate) type Master = Arc<Mutex<MasterModel>>;
 
@@ -29,21 +51,16 @@ pub(crate) type Master = Arc<Mutex<MasterModel>>;
 pub(crate) struct Way {
     master: Master,
     name: String,
-    /// When the host's clock started to count, and absolute time then.
-    origin: (Instant, u64),
-    /// All masters are off by so many nanoseconds, for this host alone.
-    offset: Arc<AtomicI64>,
+    time: TimeOfDay,
     rng: SmallRng,
 }
 
 impl Way {
-    /// From the host whose runtime this is called in, at `ms` of the run.
-    pub(crate) fn new(number: usize, master: &Master, ms: u64, offset: &Arc<AtomicI64>, seed: u64) -> Way {
+    pub(crate) fn new(number: usize, master: &Master, time: &TimeOfDay, seed: u64) -> Way {
         Way {
             master: master.clone(),
             name: format!("master-{number}"),
-            origin: (Instant::now(), ms),
-            offset: offset.clone(),
+            time: time.clone(),
             rng: SmallRng::seed_from_u64(seed),
         }
     }
@@ -68,11 +85,7 @@ impl TimeMaster for Way {
 
     async fn poll(&mut self) -> Result<TtInterval, PollError> {
         self.travel().await;
-        let (started, ms) = self.origin;
-        let now = absolute(ms) + started.elapsed().into();
-        let now =
-            Timestamp::from_nanos(now.as_nanos().saturating_add_signed(self.offset.load(Ordering::Relaxed)));
-        let answer = self.master.lock().answer(now);
+        let answer = self.master.lock().answer(self.time.now());
         self.travel().await;
         answer.ok_or_else(|| PollError { master: self.name.clone(), detail: "stopped".to_owned() })
     }

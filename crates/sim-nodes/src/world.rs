@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use meridian_catalog::CatalogSnapshot;
 use meridian_member::{number, requests};
-use meridian_rpc::admin::NodeAddress;
+use meridian_rpc::admin::{NodeAddress, UtcUse};
 use meridian_shard::ShardDescriptor;
 use meridian_truetime::MasterModel;
 use meridian_types::{ClusterId, GroupId, Key, NodeId};
@@ -20,6 +20,7 @@ use crate::globe::{Globe, GlobeOptions, REGIONS, one_way};
 use crate::host::{Faces, Host, SiteConfigs, Surroundings, step, still_runtime};
 use crate::leftovers::stray_key;
 use crate::network::Network;
+use crate::own_time::{SYSTEM_ERROR_NS, TimeOrder, TimeSource};
 use crate::planted::Planted;
 use crate::time::Master;
 
@@ -38,23 +39,30 @@ pub(crate) struct World {
     pub(crate) clients: Runtime,
     hosts: BTreeMap<NodeId, Host>,
     now: u64,
+    /// `None` in a run that stays on UTC, whose sources may be wrong on purpose.
+    order: Option<TimeOrder>,
 }
 
 impl World {
     /// A new cluster of so many nodes, all of them started.
     pub(crate) fn new(nodes: u32, rng: &mut SmallRng, planted: Planted) -> World {
-        World::start(nodes, rng, planted, false, "node", None, None)
+        World::with_source(nodes, rng, planted, TimeSource::Masters)
+    }
+
+    /// The same, with this source of time.
+    pub(crate) fn with_source(nodes: u32, rng: &mut SmallRng, planted: Planted, source: TimeSource) -> World {
+        World::start(nodes, rng, planted, false, source, None, None)
     }
 
     /// The same, in which replicas also move by themselves.
     pub(crate) fn with_placer(nodes: u32, rng: &mut SmallRng, planted: Planted) -> World {
-        World::start(nodes, rng, planted, true, "node", None, None)
+        World::start(nodes, rng, planted, true, TimeSource::Masters, None, None)
     }
 
     /// A calm cluster with a placer, in one region. Each node has a zone of its own, a millisecond from the others.
     pub(crate) fn in_zones(nodes: u32, rng: &mut SmallRng, planted: Planted) -> World {
         let options = GlobeOptions { nodes_per_region: nodes, is_calm: true, planted };
-        let world = World::start(nodes, rng, planted, true, "node", None, Some(options));
+        let world = World::start(nodes, rng, planted, true, TimeSource::Masters, None, Some(options));
         world.network.state.lock().is_calm = true;
         for a in world.node_ids() {
             world
@@ -69,7 +77,7 @@ impl World {
     /// A cluster with a placer, in three regions with the world's delays. Each node has a zone of its own.
     pub(crate) fn in_regions(options: GlobeOptions, rng: &mut SmallRng) -> World {
         let nodes = options.nodes_per_region * REGIONS.len() as u32;
-        let world = World::start(nodes, rng, options.planted, true, "node", None, Some(options));
+        let world = World::start(nodes, rng, options.planted, true, TimeSource::Masters, None, Some(options));
         world.network.state.lock().is_calm = options.is_calm;
         for a in world.node_ids() {
             for b in world.node_ids() {
@@ -87,7 +95,7 @@ impl World {
         name: &str,
         site: SiteConfigs,
     ) -> World {
-        World::start(nodes, rng, planted, false, name, Some(site), None)
+        World::start(nodes, rng, planted, false, TimeSource::Masters, Some((name, site)), None)
     }
 
     fn start(
@@ -95,20 +103,25 @@ impl World {
         rng: &mut SmallRng,
         planted: Planted,
         has_placer: bool,
-        name: &str,
-        site: Option<SiteConfigs>,
+        source: TimeSource,
+        site: Option<(&str, SiteConfigs)>,
         globe: Option<GlobeOptions>,
     ) -> World {
+        let (name, site) = site.map_or(("node", None), |(name, site)| (name, Some(site)));
+        let (utc, masters) = match source {
+            TimeSource::Keepers => (UtcUse::Never, 0),
+            TimeSource::Masters | TimeSource::Changing => (UtcUse::Always, MASTERS),
+        };
         let address = |n: u32| {
             let region = |globe: GlobeOptions| REGIONS[((n - 1) % (nodes / globe.nodes_per_region)) as usize];
             let place = globe.map(|globe| (region(globe).to_owned(), format!("zone-{n}")));
             let (region, zone) = place.unwrap_or_default();
-            NodeAddress { address: format!("{name}-{n}:7000"), region, zone, ..NodeAddress::default() }
+            NodeAddress { address: format!("{name}-{n}:7000"), region, zone, utc, ..NodeAddress::default() }
         };
         let book = number((1..=nodes).map(address).collect());
         let network = Network::new(rng.random());
         let model = || Arc::new(Mutex::new(MasterModel::gps(UNCERTAINTY)));
-        let masters: Vec<Master> = std::iter::repeat_with(model).take(MASTERS).collect();
+        let masters: Vec<Master> = std::iter::repeat_with(model).take(masters).collect();
         let faces = Faces::default();
         let surroundings = Surroundings {
             network: network.clone(),
@@ -123,7 +136,13 @@ impl World {
         let host = |(node, request)| (node, Host::new(request, &surroundings, rng.random()));
         let hosts: BTreeMap<NodeId, Host> =
             requests(ClusterId::new(1), &book).into_iter().map(host).collect();
-        let mut world = World { network, masters, faces, clients: still_runtime(), hosts, now: 0 };
+        if source == TimeSource::Keepers {
+            for host in hosts.values() {
+                host.set_clock_offset(rng.random_range(-SYSTEM_ERROR_NS..SYSTEM_ERROR_NS));
+            }
+        }
+        let order = (source != TimeSource::Masters).then(TimeOrder::default);
+        let mut world = World { network, masters, faces, clients: still_runtime(), hosts, now: 0, order };
         world.hosts.values_mut().for_each(|host| host.start(0));
         world
     }
@@ -217,6 +236,10 @@ impl World {
         let mut arrivals = self.network.tick(self.now);
         for (node, host) in &mut self.hosts {
             host.step(arrivals.remove(node));
+        }
+        if let Some(order) = &mut self.order {
+            let readings = self.hosts.iter().filter_map(|(node, host)| Some((*node, host.reading()?)));
+            order.check(&readings.collect::<Vec<_>>(), self.now);
         }
     }
 }

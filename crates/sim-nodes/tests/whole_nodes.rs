@@ -16,6 +16,8 @@ mod links;
 mod liveness;
 #[path = "whole_nodes/merges.rs"]
 mod merges;
+#[path = "whole_nodes/own_time.rs"]
+mod own_time;
 #[path = "whole_nodes/regional_rows.rs"]
 mod regional_rows;
 #[path = "whole_nodes/regions.rs"]

@@ -17,7 +17,16 @@ const NAME: &str = "clock";
 const BLOCK: usize = 4_096;
 const WORDS: usize = 10;
 
-/// The place of a keeper's record. The file is created at the first write.
+/// The place of a keeper's record. Simulations have one in memory.
+pub trait CeilingStore: Send {
+    /// The newest record, moved back by the shifts since. `shift` is the folder's total now.
+    fn load(&mut self, shift: Duration) -> Option<KeeperMemory>;
+
+    /// Returns when the record is durable.
+    fn store(&mut self, memory: KeeperMemory) -> io::Result<()>;
+}
+
+/// The file is created at the first write.
 #[derive(Debug)]
 pub struct CeilingFile {
     path: PathBuf,
@@ -42,8 +51,19 @@ impl CeilingFile {
         [(self.folder.get() >> 64) as u64, self.folder.get() as u64]
     }
 
-    /// The newest record, moved back by the shifts since. `shift` is the folder's total now.
-    pub(super) fn load(&mut self, shift: Duration) -> Option<KeeperMemory> {
+    /// Opens the file, with both blocks allocated.
+    fn open(&self) -> io::Result<File> {
+        let mut file = OpenOptions::new().append(true).create(true).mode(0o600).open(&self.path)?;
+        let missing = (2 * BLOCK).saturating_sub(file.metadata()?.len() as usize);
+        file.write_all(&vec![0; missing])?;
+        file.sync_all()?;
+        self.path.parent().map_or(Ok(()), |directory| File::open(directory)?.sync_all())?;
+        OpenOptions::new().write(true).open(&self.path)
+    }
+}
+
+impl CeilingStore for CeilingFile {
+    fn load(&mut self, shift: Duration) -> Option<KeeperMemory> {
         self.shift = shift;
         let bytes = std::fs::read(&self.path).ok()?;
         let record = |block: &[u8]| {
@@ -61,8 +81,7 @@ impl CeilingFile {
         Some(KeeperMemory { clock: time(clock), ceiling: time(ceiling), refused, is_quiet: quiet == 1 })
     }
 
-    /// Returns when the record is durable.
-    pub(super) fn store(&mut self, memory: KeeperMemory) -> io::Result<()> {
+    fn store(&mut self, memory: KeeperMemory) -> io::Result<()> {
         let file = self.file.take().map_or_else(|| self.open(), Ok)?;
         let (sequence, [high, low]) = (self.sequence + 1, self.folder_words());
         let (by, shown) = memory.refused.map_or((0, 0), |step| (step.by.as_nanos(), step.shown.as_nanos()));
@@ -74,16 +93,6 @@ impl CeilingFile {
         file.sync_data()?;
         (self.sequence, self.file) = (sequence, Some(file));
         Ok(())
-    }
-
-    /// Opens the file, with both blocks allocated.
-    fn open(&self) -> io::Result<File> {
-        let mut file = OpenOptions::new().append(true).create(true).mode(0o600).open(&self.path)?;
-        let missing = (2 * BLOCK).saturating_sub(file.metadata()?.len() as usize);
-        file.write_all(&vec![0; missing])?;
-        file.sync_all()?;
-        self.path.parent().map_or(Ok(()), |directory| File::open(directory)?.sync_all())?;
-        OpenOptions::new().write(true).open(&self.path)
     }
 }
 

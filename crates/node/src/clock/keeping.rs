@@ -16,8 +16,8 @@ use meridian_truetime::{
 };
 use meridian_types::{NodeId, Timestamp, TtInterval};
 
-use super::ceiling::CeilingFile;
-use super::{NodeClock, machine_time, past};
+use super::ceiling::CeilingStore;
+use super::{NodeClock, past};
 use crate::Node;
 use crate::disk::Disk;
 use crate::inner::Inner;
@@ -47,8 +47,8 @@ pub fn needs_utc(log: &dyn Reader) -> Result<bool, StorageError> {
 
 impl NodeClock {
     /// Gives the clock the file without which it can promise nothing as a keeper. It precedes [`Node::open`].
-    pub fn keep_ceiling_in(&self, file: CeilingFile) {
-        *self.ceiling.lock() = Some(file);
+    pub fn keep_ceiling_in(&self, file: impl CeilingStore + 'static) {
+        *self.ceiling.lock() = Some(Box::new(file));
     }
 
     /// Reads back the set and the keeper's record. `past` is the node's stored past.
@@ -80,7 +80,7 @@ impl NodeClock {
     pub(super) fn with_cluster<T: Default>(&self, work: impl FnOnce(&mut ClusterTime, &Moment) -> T) -> T {
         let stepped = self.with_clock(|clock, mono| {
             let before = clock.cluster().set().number;
-            let result = clock.with_cluster(machine_time(), mono, work);
+            let result = clock.with_cluster(self.time_of_day(), mono, work);
             let output = clock.step(ClockInput::Kept, mono);
             self.shared.publish(output.snapshot);
             let set = clock.cluster().set();
@@ -164,7 +164,7 @@ impl NodeClock {
         if self.sources().has_keepers() && !self.ceiling.is_locked() {
             // The clock is unsure from here on, which is no news for the log.
             self.with_clock(|clock, mono| {
-                clock.with_cluster(machine_time(), mono, |cluster, _| cluster.stop(mono));
+                clock.with_cluster(self.time_of_day(), mono, |cluster, _| cluster.stop(mono));
                 self.shared.publish(clock.step(ClockInput::Kept, mono).snapshot);
             });
             self.store_ceiling();

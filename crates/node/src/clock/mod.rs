@@ -15,7 +15,7 @@ pub(crate) mod oscillator;
 pub(crate) mod past;
 pub(crate) mod system_clock;
 
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::{Duration as StdDuration, SystemTime};
 
 use async_trait::{async_trait, boxed};
@@ -29,7 +29,7 @@ use meridian_truetime::{
 use meridian_types::{Duration, Timestamp, TtInterval};
 use parking_lot::Mutex;
 
-use self::ceiling::CeilingFile;
+use self::ceiling::CeilingStore;
 use crate::Oscillator;
 
 /// The time of day of this machine: the reference of simulated masters, and absolute time in tests.
@@ -160,8 +160,10 @@ pub struct NodeClock {
     /// The record in the node's folder.
     stored: Mutex<ClockMemory>,
     /// Locked during a write.
-    ceiling: Mutex<Option<CeilingFile>>,
+    ceiling: Mutex<Option<Box<dyn CeilingStore>>>,
     storing_set: Mutex<()>,
+    /// Stands in for the machine's time of day.
+    system_clock: OnceLock<Box<dyn Fn() -> Timestamp + Send + Sync>>,
     /// The masters may never be needed, so their failures appear only in the reason of an unsure clock.
     is_inherited: bool,
 }
@@ -197,6 +199,7 @@ impl NodeClock {
             stored: Mutex::default(),
             ceiling: Mutex::default(),
             storing_set: Mutex::default(),
+            system_clock: OnceLock::new(),
             is_inherited: policy.is_inherited,
         })
     }
@@ -225,8 +228,21 @@ impl NodeClock {
             stored: Mutex::default(),
             ceiling: Mutex::default(),
             storing_set: Mutex::default(),
+            system_clock: OnceLock::new(),
             is_inherited: false,
         })
+    }
+
+    /// Gives a simulated node its own time of day, by which it steers as a keeper.
+    ///
+    /// # Panics
+    /// At a second call.
+    pub fn simulate_system_clock(&self, read: impl Fn() -> Timestamp + Send + Sync + 'static) {
+        assert!(self.system_clock.set(Box::new(read)).is_ok(), "a node has one system clock");
+    }
+
+    fn time_of_day(&self) -> Timestamp {
+        self.system_clock.get().map_or_else(machine_time, |read| read())
     }
 
     /// The moment of a step.
@@ -382,7 +398,7 @@ impl NodeClock {
             source: status
                 .source
                 .map(TtInterval::midpoint)
-                .or_else(|| (!status.keepers.uses_utc).then(machine_time)),
+                .or_else(|| (!status.keepers.uses_utc).then(|| self.time_of_day())),
             jump_ns: status.jump.map(|jump| jump.0).or(refused_step),
             keeping,
             contradictions: status.contradictions.iter().map(|(node, offset)| (*node, offset.0)).collect(),
