@@ -245,6 +245,8 @@ def scripts(server: Path) -> Iterator[Phase]:
     yield machines("three machines without a time daemon", "", server)
     released = '"$(dirname "$(sql-tests/release-before --release)")"/meridian_*.deb'
     yield machines("the package's upgrade on three machines", released, server)
+    on_utc = drill("hypervisors' clocks on UTC", "hypervisors ../shared", ALL_CORES)
+    yield needing("faults", replace(on_utc, programs=[server, SHARED / "faults"]))
     yield drill("the console in a browser", "console", ALL_CORES)
 
 
