@@ -12,6 +12,8 @@ pub struct CursorPlan {
     pub keys: Option<CursorKeys>,
     /// The clauses of the statement's writes.
     pub current_of: Vec<CurrentOf>,
+    /// A policy of the statement asks for the current role, which a cursor may not have at each fetch.
+    pub policy_asks_role: bool,
 }
 
 /// The keys that the query of a cursor gives.

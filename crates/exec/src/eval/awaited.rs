@@ -128,8 +128,8 @@ fn walk<'f>(
                 Ok(())
             }
             Expr::Subquery(s) if answers.is_postponed(s) => {
-                let value = Box::pin(ctx.answer(s, Row::None)).await?;
-                answers.catch_up(s, value);
+                let value = Box::pin(ctx.answer(s, row)).await?;
+                answers.catch_up(s, row, rows, value);
                 Ok(())
             }
             // Its left side was evaluated with it.

@@ -11,6 +11,7 @@ use std::hash::{Hash, Hasher};
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
 
+use meridian_catalog::CatalogSnapshot;
 use meridian_datum::{
     ArrayValue, Batch, Column, DataType, Datum, Result, SqlError, SqlState, lookup_aggregate,
 };
@@ -26,7 +27,7 @@ use super::guards::Guards;
 use super::membership::{ArrayCache, is_membership};
 use super::{Row, Scope};
 use crate::context::{Ctx, Statement};
-use crate::later_formats::{is_set_config, is_volatile_routine};
+use crate::later_formats::is_volatile_routine;
 use crate::ops;
 
 shortcut! {
@@ -44,7 +45,7 @@ pub struct Resolved {
     pub(super) is_steady: bool,
     /// [Fleeting](is_fleeting) functions have answers too. Only the evaluation of single rows looks them up.
     pub(super) has_fleeting: bool,
-    /// The addresses of the [postponed](Asked::postponed) subqueries that no row has asked for. Their answer is NULL.
+    /// The addresses of the [postponed](Asked::postponed) subqueries that rows may still ask for. Until then they are NULL.
     postponed: Vec<usize>,
     /// The size of the answers that are kept for each row.
     bytes: usize,
@@ -94,11 +95,12 @@ impl Resolved {
         self.postponed.contains(&address(s))
     }
 
-    /// Sets the value of a postponed subquery, for all rows.
-    pub(super) fn catch_up(&mut self, s: &Subquery, value: Datum) {
-        self.postponed.retain(|of| *of != address(s));
-        self.answers.retain(|(of, _)| *of != address(s));
-        self.answers.push((address(s), Answer::Constant(Ok(value))));
+    /// Sets the value of a postponed subquery, like [`Self::add`]. It holds for all rows if the subquery has no inputs.
+    pub(super) fn catch_up(&mut self, s: &Subquery, row: Row<'_>, rows: usize, value: Datum) {
+        let is_for_all = inputs_of(s).is_empty();
+        self.postponed.retain(|of| !is_for_all || *of != address(s));
+        self.answers.retain(|(of, answer)| *of != address(s) || matches!(answer, Answer::Rows(_)));
+        self.add(s, row, if is_for_all { 0 } else { rows }, value);
     }
 
     /// Refuses answers that outgrow the statement's memory, and more of them once it is cancelled.
@@ -302,38 +304,42 @@ fn identity(s: &Subquery) -> usize {
 struct Asked<'e> {
     /// The outermost subqueries, in the order of evaluation.
     subqueries: SmallVec<[(&'e Subquery, Guards<'e>); 1]>,
-    /// Subqueries without inputs behind a call, as in `coalesce(f(), (SELECT ...))`. They run with the calls.
+    /// Subqueries that run with the calls: those without inputs behind a call, as in `coalesce(f(), (SELECT ...))`, and
+    /// all of an expression that may change a setting.
     postponed: Vec<&'e Subquery>,
     /// The expressions that call functions on sequences.
     calls: SmallVec<[&'e Expr; 2]>,
 }
 
 impl<'e> Asked<'e> {
-    fn of(exprs: impl IntoIterator<Item = &'e Expr>) -> Self {
+    fn of(exprs: impl IntoIterator<Item = &'e Expr>, catalog: &CatalogSnapshot) -> Self {
         let mut asked = Asked::default();
         for e in exprs {
             let before = asked.subqueries.len();
             let has_calls = asked.look(e);
             let own = &mut asked.subqueries[before..];
             // `set_config` is then made like a call, so that the subqueries behind it can follow it.
-            let sets = !own.is_empty() && e.any(&mut is_set_config);
+            let sets = !own.is_empty() && e.may_set(catalog);
             if has_calls || sets {
                 asked.calls.push(e);
             }
             if own.is_empty() {
                 continue;
             }
-            if !e.is_volatile() && own.len() <= GUARDED_MAX {
+            if sets {
+                asked.postponed.extend(asked.subqueries.drain(before..).map(|(s, _)| s));
+            } else if !e.is_volatile() && own.len() <= GUARDED_MAX {
                 own.iter_mut().for_each(|(s, guards)| *guards = Guards::of(e, s));
-            } else if sets || has_calls && e.any(&mut is_volatile_routine) {
+            } else if has_calls && e.any(&mut is_volatile_routine) {
                 // The function may change a setting that the subqueries read.
                 own.iter_mut().for_each(|(_, guards)| guards.await_call = true);
             }
         }
         if asked.subqueries.iter().any(|(_, guards)| guards.await_call) {
             let waits = |s: &Subquery, guards: &Guards<'_>| guards.await_call && inputs_of(s).is_empty();
-            asked.postponed =
-                asked.subqueries.iter().filter(|(s, guards)| waits(s, guards)).map(|(s, _)| *s).collect();
+            asked
+                .postponed
+                .extend(asked.subqueries.iter().filter(|(s, guards)| waits(s, guards)).map(|(s, _)| *s));
             asked.subqueries.retain(|(s, guards)| !waits(s, guards));
             for (_, guards) in &mut asked.subqueries {
                 guards.leave_out(&asked.postponed);
@@ -365,7 +371,7 @@ impl<'a> Ctx<'a> {
         exprs: impl IntoIterator<Item = &'e Expr>,
         batch: &Batch,
     ) -> Result<Resolved> {
-        let asked = Asked::of(exprs);
+        let asked = Asked::of(exprs, &self.stmt.catalog);
         let mut out = Resolved::none();
         for (s, guards) in asked.subqueries {
             let is_asked =
@@ -419,7 +425,7 @@ impl<'a> Ctx<'a> {
         exprs: impl IntoIterator<Item = &'e Expr>,
         row: Row<'_>,
     ) -> Result<Resolved> {
-        let asked = Asked::of(exprs);
+        let asked = Asked::of(exprs, &self.stmt.catalog);
         let mut out = Resolved::none();
         for (s, guards) in asked.subqueries {
             let is_asked = guards.let_through(self.scope_with(&out), row);

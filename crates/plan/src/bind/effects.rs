@@ -101,6 +101,7 @@ impl Effects {
         self.calls_routine |= inner.calls_routine;
         self.runs_routines |= inner.runs_routines;
         self.calls_volatile |= inner.calls_volatile;
+        self.cursors.policy_asks_role |= inner.cursors.policy_asks_role;
     }
 
     /// Returns all privileges that the statement requires.

@@ -7,7 +7,6 @@
 use std::collections::HashSet;
 
 use meridian_datum::{DataType, Result, SqlError, SqlState};
-use meridian_introspection::CatalogFunction;
 use meridian_types::Gate;
 use sqlparser::ast::{self, Distinct, GroupByExpr, SelectItem, SelectItemQualifiedWildcardKind};
 
@@ -557,16 +556,14 @@ impl Binder<'_> {
         let may_be_late = |at: usize, e: &Expr| {
             !is_key(at) && !sort.iter().any(|s| crate::same::same_form(s.key.expr(), e))
         };
-        let sets_late = items.iter().enumerate().any(|(at, item)| {
-            let e = &item.named.expr;
-            e.any(&mut |e| matches!(e, Expr::Session { function: CatalogFunction::SetConfig, .. }))
-                && may_be_late(at, e)
-        });
+        let sets_late = !sort.is_empty()
+            && items.iter().enumerate().any(|(at, item)| {
+                let e = &item.named.expr;
+                e.may_set(self.ctx.snapshot) && may_be_late(at, e)
+            });
         let is_late = |(at, item): (usize, &Item)| {
             let e = &item.named.expr;
-            // Even a stable routine may read the setting that another item makes for its row.
-            let may_read_setting = sets_late && e.any(&mut |e| matches!(e, Expr::Routine { .. }));
-            (may_read_setting || !e.may_precede_sort()) && may_be_late(at, e)
+            (sets_late && e.follows_settings() || !e.may_precede_sort()) && may_be_late(at, e)
         };
         let late: Vec<bool> = items.iter().enumerate().map(is_late).collect();
         if !sort.is_empty() && !is_distinct && distinct_on.is_none() && late.contains(&true) {

@@ -12,6 +12,7 @@ mod hazards;
 mod leaks;
 mod motion;
 mod risk;
+mod session_state;
 mod walk;
 
 use std::sync::Arc;

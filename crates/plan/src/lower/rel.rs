@@ -99,7 +99,10 @@ impl Lowerer<'_> {
             if !is_late || !conds.iter().any(Expr::has_effects) {
                 return self.table(g, conds, demand);
             }
-            if let Some([plain, calls]) = conds.in_two_steps(Expr::has_effects) {
+            let sets = conds.iter().any(|c| c.may_set(self.snapshot));
+            if let Some([plain, calls]) =
+                conds.in_two_steps(|c| c.has_effects() || sets && c.follows_settings())
+            {
                 return self.filter(&input.clone().filter(plain), &calls, demand);
             }
         }

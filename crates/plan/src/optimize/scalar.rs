@@ -71,7 +71,18 @@ pub(super) fn join<'e>(rel: Rel, exprs: impl IntoIterator<Item = &'e mut Expr>, 
     if !est.guide.enabled.has(crate::PlanMethod::ScalarJoin) || is_sorted(&rel) {
         return rel;
     }
-    exprs.into_iter().filter(|e| runs_by_row(e)).fold(rel, |rel, e| join_within(rel, e, est))
+    let (mut by_row, mut sets) = (Vec::new(), false);
+    for e in exprs {
+        sets |= e.may_set(est.snapshot);
+        if runs_by_row(e) {
+            by_row.push(e);
+        }
+    }
+    // A join would read a setting before the row has made it.
+    if by_row.iter().any(|e| e.follows_settings()) && (sets || rel.may_set(est.snapshot)) {
+        by_row.retain(|e| !e.follows_settings());
+    }
+    by_row.into_iter().fold(rel, |rel, e| join_within(rel, e, est))
 }
 
 /// Whether a subquery of the expression is better a join even if it is computed for only so many rows of `rel`.

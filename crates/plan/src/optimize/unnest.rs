@@ -42,10 +42,12 @@ pub(super) fn take(conds: Conjuncts, est: &Estimator<'_>) -> (Conjuncts, Vec<Sem
     }
     let mut rest = Vec::with_capacity(conds.len());
     let mut semis = Vec::new();
+    // A join would read a setting before another condition has made it for the row.
+    let sets = conds.iter().any(|c| c.may_set(est.snapshot));
     for c in conds {
         // A condition that reads no column is decided once, by the subquery's first row.
         match semi_join(&c)
-            .filter(|_| c.may_unnest())
+            .filter(|_| c.may_unnest() && !(sets && c.follows_settings()))
             .filter(|semi| !semi.on.is_empty() || !est.guide.enabled.has(crate::PlanMethod::OneTimeFilter))
         {
             Some(s) => {
