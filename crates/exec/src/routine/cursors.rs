@@ -13,6 +13,7 @@ use meridian_plan::routine::syntax::{Declared, Direction, Into, Opened, Sql, Tar
 use super::Wanted;
 use super::assign::Assigned;
 use super::postponed::Postponed;
+use super::readers::Readers;
 use super::sql::{Keys, Rows, apart};
 use super::steps::Run;
 use super::variables::{RowValue, Slot};
@@ -30,7 +31,7 @@ pub struct Cursor {
     pub scrolls: bool,
     /// A rollback has brought it back after it was handed to the client, so `at` may not be its last row.
     is_revived: bool,
-    /// The calls that wait until their row is fetched, by any routine or by the client.
+    /// The operators that wait until their row is fetched, by any routine or by the client.
     pub(super) postponed: Option<Postponed>,
 }
 
@@ -41,6 +42,7 @@ struct Read {
     keys: Option<Keys>,
     bytes: usize,
     memory: Arc<crate::Holding>,
+    readers: Readers,
 }
 
 impl Read {
@@ -68,6 +70,11 @@ impl Cursor {
         &self.read.rows.query
     }
 
+    /// The role that has read its rows, if a policy asks for that.
+    pub fn readers(&self) -> &Readers {
+        &self.read.readers
+    }
+
     /// The position, for `WHERE CURRENT OF`.
     pub fn place(&self) -> CursorPlace {
         let key = self.at.checked_sub(1).and_then(|at| self.read.keys.as_ref()?.get(self.origin(at)?));
@@ -81,7 +88,7 @@ impl Cursor {
 
     /// How many rows it is known to have.
     fn count(&self) -> usize {
-        let filtered = self.postponed.as_ref().filter(|postponed| postponed.has_conditions());
+        let filtered = self.postponed.as_ref().filter(|postponed| postponed.rejects());
         filtered.map_or(self.read.rows.rows.len(), |postponed| postponed.count)
     }
 
@@ -99,7 +106,7 @@ impl Cursor {
         self.read.rows.rows.get(at).cloned()
     }
 
-    /// Takes a copy of its postponed expressions that has computed more rows.
+    /// Takes a copy of its postponed operators that has computed more rows.
     pub(super) fn advance(&mut self, postponed: Postponed) {
         self.read.memory.set(self.read.bytes + postponed.bytes);
         self.postponed = Some(postponed);
@@ -111,7 +118,7 @@ impl Cursor {
         row
     }
 
-    /// The rows that wait for no postponed expressions, with all columns that the query has.
+    /// The rows that wait for no postponed operators, with all columns that the query has.
     pub fn rows(&self) -> impl Iterator<Item = Vec<Datum>> {
         (0..self.read.rows.rows.len()).map_while(move |at| {
             let row = match &self.postponed {
@@ -361,8 +368,10 @@ impl<'h, 'b> Run<'h, 'b> {
         memory.set(bytes);
         let declared = self.frame.slot(place.slot).cursor.map(|declaration| &declaration.what);
         let scrolls = scrolls && !matches!(declared, Some(Declared::Cursor { scrolls: false, .. }));
+        let mut readers = Readers::default();
+        readers.note(&rows.query.1, self.host.statement());
         let opened = Cursor {
-            read: Arc::new(Read { rows, keys, bytes, memory: Arc::new(memory) }),
+            read: Arc::new(Read { rows, keys, bytes, memory: Arc::new(memory), readers }),
             at: 0,
             skipped: 0,
             scrolls,
@@ -454,6 +463,8 @@ impl<'h, 'b> Run<'h, 'b> {
             Direction::Counted(n) => Direction::Counted(n * times),
             Direction::Absolute(n) => Direction::Absolute(n * times),
         };
+        let readers = self.cursors(|cursors| cursors.open.get(&name).map(|open| open.readers().clone()));
+        readers.unwrap_or_default().check(self.host.statement())?;
         if let Some(wanted) = self.rows_lacking(&name, direction) {
             if self.open_query.as_ref().is_some_and(|(running, _)| *running == name) {
                 Box::pin(self.fill_cursor(wanted)).await?;

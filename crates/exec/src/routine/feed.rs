@@ -68,6 +68,12 @@ impl Feed {
         Feed { rows, batches, at: 0, rest, error: None, postponed, complete: VecDeque::new(), fetched }
     }
 
+    /// `true` if the first fetch of a loop takes all the rows that a LIMIT lets pass.
+    pub(super) fn takes_at_once(postponed: &Postponed, prefetches: bool) -> bool {
+        let first = if prefetches { PREFETCH.0 } else { 1 };
+        postponed.limit().is_some_and(|limit| limit <= first as u64)
+    }
+
     /// How many rows to [complete](Run::complete_rows) before the next one is taken, if any.
     pub(super) fn due(&mut self) -> Option<usize> {
         let is_due = self.postponed.is_some() && self.complete.is_empty();
@@ -114,14 +120,18 @@ impl Feed {
 impl Run<'_, '_> {
     /// Makes the postponed calls for so many of the rows that a loop has yet to visit.
     pub(super) async fn complete_rows(&mut self, feed: usize, count: usize) -> Result<()> {
-        let Some(postponed) = self.feeds[feed].postponed.clone() else { return Ok(()) };
+        let Some(mut postponed) = self.feeds[feed].postponed.clone() else { return Ok(()) };
         let mut memory = self.host.statement().memory.reservation();
-        while self.feeds[feed].complete.len() < count {
+        while self.feeds[feed].complete.len() < count && !postponed.has_ended() {
             let Some(row) = self.feeds[feed].rows.next() else { break };
-            let Some(row) = self.complete_row(&postponed, row).await? else { continue };
+            let Some(row) = self.complete_row(&mut postponed, row).await? else { continue };
             memory.grow(row.iter().map(Datum::heap_size).sum())?;
             self.feeds[feed].complete.push_back(row);
         }
+        if postponed.has_ended() {
+            self.feeds[feed].rows = Vec::new().into_iter();
+        }
+        self.feeds[feed].postponed = Some(postponed);
         Ok(())
     }
 

@@ -1,9 +1,8 @@
-//! Decides which expressions of a query are [postponed](Postponed), and takes them out of its plan.
+//! Decides which operators of a query are [postponed](Postponed), and takes them out of its plan.
 //!
-//! A call may change what the rest of its row reads. So the conditions behind it and all computed items of the select list
-//! wait with it. Only those that read tables can't, because a fetch does not have the query's snapshot.
-
-use std::sync::Arc;
+//! A call may change what the rest of its row reads. So the lowest operator with effects waits together with all above it,
+//! if these are filters, select lists and limits. They must not read tables, because a fetch does not have the query's
+//! snapshot.
 
 use meridian_catalog::{CatalogSnapshot, RoutineVolatility};
 use meridian_datum::{DataType, Datum};
@@ -11,8 +10,10 @@ use meridian_plan::routine::KEY_COLUMN;
 use meridian_plan::{CommandTag, Expr, Operator, Plan, PlannedStatement, StatementPlan};
 
 use super::Wanted;
-use super::postponed::Postponed;
-use crate::later_formats::is_set_config;
+use super::postponed::{Postponed, Stage};
+
+/// The plan that runs ahead, and the stages that each of its rows then passes.
+type Parts = (Plan, Vec<Stage>);
 
 impl Postponed {
     /// Takes the calls with effects out of a query, with all that has to follow them. `None` if it has none, or they can't
@@ -30,86 +31,172 @@ impl Postponed {
         if !is_asked || !has_calls {
             return None;
         }
-        let (input, exprs) = select_list(plan).unwrap_or((plan, &[][..]));
-        let can_wait = |e: &Expr| !is_tied(e) && !reads_tables(e, catalog);
-        let (shown, all_wait) = (shown_columns(planned), exprs.iter().all(can_wait));
+        let columns = planned.columns.as_deref().unwrap_or_default();
+        let shown = columns.iter().take_while(|column| !column.name.starts_with(KEY_COLUMN)).count();
         // A cursor that locks its rows counts those that it skips before it makes any call.
-        let locks = planned.cursors.keys.as_ref().is_some_and(|keys| keys.are_locked);
+        let may_reject = only_selects && !planned.cursors.keys.as_ref().is_some_and(|keys| keys.are_locked);
+        let may_wait = |stage: &Stage| {
+            (may_reject || !stage.rejects()) && stage.exprs().iter().all(|e| can_wait(e, catalog))
+        };
         let with_has_effects = planned.ctes.iter().any(Plan::has_effects);
-        let source: &Plan = if let Operator::Project { input, .. } = &plan.op { input } else { plan };
-        let mut conditions = late_conditions(source)
-            .filter(|_| !with_has_effects)
-            .filter(|late| only_selects && !locks && shown > 0 && all_wait && late.iter().all(can_wait))
-            .unwrap_or_default();
-        let has_conditions = !conditions.is_empty();
-        // The effects that stay in the query have happened for all rows when the first one is fetched.
-        let follows_effects = !has_conditions && (input.has_effects() || with_has_effects);
-        let stays = |e: &Expr| !e.is_volatile() && is_computed(e) && (follows_effects || !can_wait(e));
-        let (has_effects, sets) =
-            (exprs.iter().any(Expr::has_effects), exprs.iter().any(|e| may_set(e, catalog)));
-        let misses_setting_early = sets && exprs.iter().any(|e| !e.is_volatile() && is_computed(e));
-        let calls_wait_alone = wanted == Wanted::AsFetched && has_effects && !misses_setting_early;
-        if !has_conditions {
-            let is_exact = all_wait && !follows_effects;
-            let misses_setting = sets && exprs.iter().any(stays);
-            if !has_effects
-                || exprs.iter().any(is_tied)
-                || misses_setting
-                || !is_exact && wanted != Wanted::AsFetched
-            {
-                return None;
-            }
+        let (source, mut stages) = match peel(plan, params) {
+            Some(parts) if !with_has_effects && parts.1.iter().all(may_wait) => parts,
+            _ if wanted == Wanted::AsFetched => calls_of_list(plan, with_has_effects, catalog)?,
+            _ => return None,
+        };
+        if stages.is_empty() || shown == 0 {
+            return None;
         }
+        stages.iter_mut().flat_map(Stage::exprs_mut).for_each(|e| fill_in(e, params));
 
+        let mut exprs = vec![Expr::null(DataType::Bool); shown];
+        exprs[0] = Expr::Row(columns_of(&source));
+        exprs.extend(columns_of(plan).into_iter().skip(shown).map(|key| before(&stages, key)));
         let mut rest = planned.clone();
-        let StatementPlan::Query(plan) = &mut rest.plan else { return None };
-        if has_conditions {
-            drop_conditions(plan, conditions.len());
-        }
-        let (mut taken, mut inputs) = (Vec::new(), Vec::new());
-        conditions.iter_mut().for_each(|condition| take_inputs(condition, params, &mut inputs));
-        replace_items(plan, &mut |at, e| {
-            let waits = e.is_volatile() || at < shown && is_computed(e) && !stays(e);
-            // The first column also carries the inputs of the conditions.
-            (waits || at == 0 && has_conditions).then(|| {
-                let mut item = e.clone();
-                take_inputs(&mut item, params, &mut inputs);
-                taken.push((at, item));
-                std::mem::take(&mut inputs)
-            })
-        });
-        Some((rest, Postponed::new(conditions, taken, calls_wait_alone)))
+        let StatementPlan::Query(ahead) = &mut rest.plan else { return None };
+        let Plan { op, types, .. } = project(source, exprs);
+        (ahead.op, ahead.types) = (op, types);
+
+        let calls_wait_alone = wanted == Wanted::AsFetched
+            && matches!(stages.last(), Some(Stage::Compute(list))
+                if list.iter().any(Expr::has_effects) && !misses_setting(list, catalog, is_steady_item));
+        Some((rest, Postponed::new(stages, shown, calls_wait_alone)))
     }
 
     /// For rows that are too many to wait for their conditions: what is done as they are read, and what still waits.
     pub(super) fn in_two_steps(&self) -> (Postponed, Option<Postponed>) {
-        let (mut first, mut later) = (self.exprs.to_vec(), Vec::new());
-        if self.calls_wait_alone {
-            for (at, e) in &mut first {
-                let mut inputs = Vec::new();
-                if e.is_volatile() {
-                    take_inputs(e, &[], &mut inputs);
-                } else {
-                    // The plan has a row of inputs in this column, so the finished value is passed on in one.
-                    let field = Expr::column(0, e.ty());
-                    inputs.push(std::mem::replace(e, field));
-                }
-                later.push((*at, std::mem::replace(e, Expr::Row(inputs))));
+        match &self.stages[..] {
+            [earlier @ .., Stage::Compute(list)] if self.calls_wait_alone => {
+                let (inputs, items) = inputs_and_items(list, |e| !e.is_volatile());
+                let mut first = earlier.to_vec();
+                first.push(Stage::Compute(vec![Expr::Row(inputs)]));
+                let later = Postponed::new(vec![Stage::Compute(items)], self.shown, false);
+                (Postponed::new(first, 1, false), Some(later))
             }
+            all => (Postponed::new(all.to_vec(), self.shown, false), None),
         }
-        let later = self.calls_wait_alone.then(|| Postponed::new(Vec::new(), later, false));
-        (Postponed::new(self.conditions.to_vec(), first, false), later)
     }
 }
 
-/// The number of columns before those of a cursor's keys.
-pub(super) fn shown_columns(planned: &PlannedStatement) -> usize {
-    let columns = planned.columns.as_deref().unwrap_or_default();
-    columns.iter().take_while(|column| !column.name.starts_with(KEY_COLUMN)).count()
+/// Makes stages of the lowest operator with effects and of those above it. `None` if one of them can't be a stage.
+///
+/// Conditions keep their order behind those that stay, so none sees a row that a policy or a security barrier rejects.
+fn peel(plan: &Plan, params: &[Datum]) -> Option<Parts> {
+    if !plan.has_effects() {
+        return Some((plan.clone(), Vec::new()));
+    }
+    match &plan.op {
+        Operator::Project { input, exprs } => {
+            let (source, mut stages) = peel(input, params)?;
+            stages.push(Stage::Compute(exprs.clone()));
+            Some((source, stages))
+        }
+        Operator::Filter { input, condition } if input.has_effects() => {
+            let (source, mut stages) = peel(input, params)?;
+            stages.extend(condition.conjuncts().iter().cloned().map(Stage::Test));
+            Some((source, stages))
+        }
+        Operator::Filter { input, condition } => {
+            let (early, stages) = at_first_effect(condition)?;
+            let condition = early.unwrap_or_else(|| Expr::bool(true));
+            let op = Operator::Filter { input: input.clone(), condition };
+            Some((Plan { op, types: plan.types.clone(), rows: plan.rows }, stages))
+        }
+        Operator::Scan(scan) if scan.limit.is_none() && !scan.for_update => {
+            let (early, stages) = at_first_effect(scan.filter.as_ref()?)?;
+            let mut scan = scan.clone();
+            scan.filter = early;
+            Some((Plan { op: Operator::Scan(scan), types: plan.types.clone(), rows: plan.rows }, stages))
+        }
+        Operator::Limit { input, limit, offset } => {
+            let (source, mut stages) = peel(input, params)?;
+            let skipped = count_of(offset.as_ref(), params, 0)?;
+            let rejects = stages.iter().any(Stage::rejects);
+            if skipped == 0 && !rejects {
+                return Some((limited(source, limit.clone()), stages));
+            }
+            let count = count_of(limit.as_ref(), params, u64::MAX).filter(|count| *count > 0)?;
+            let last = skipped.saturating_add(count);
+            // OFFSET makes the calls of the rows that it skips. Without it the select list may be the last stage.
+            let at = match stages.iter().rposition(Stage::rejects) {
+                Some(at) if skipped == 0 => at + 1,
+                _ => stages.len(),
+            };
+            stages.insert(at, Stage::Limit { skipped, last });
+            let source = match i64::try_from(last) {
+                Ok(last) if !rejects => limited(source, Some(Expr::Const(Datum::Int(last), DataType::Int8))),
+                _ => source,
+            };
+            Some((source, stages))
+        }
+        _ => None,
+    }
 }
 
-fn is_computed(e: &Expr) -> bool {
-    !matches!(e, Expr::Column { .. } | Expr::Const(..) | Expr::Param { .. })
+/// The parts of a condition before the first with effects, and stages for the others.
+fn at_first_effect(condition: &Expr) -> Option<(Option<Expr>, Vec<Stage>)> {
+    let parts = condition.conjuncts();
+    let (early, late) = parts.split_at(parts.iter().position(Expr::has_effects)?);
+    let early = match early {
+        [] => None,
+        [only] => Some(only.clone()),
+        several => Some(Expr::And(several.to_vec())),
+    };
+    Some((early, late.iter().cloned().map(Stage::Test).collect()))
+}
+
+/// The value of LIMIT or OFFSET; `absent` for none or NULL. `None` if it is negative or has to be computed.
+fn count_of(e: Option<&Expr>, params: &[Datum], absent: u64) -> Option<u64> {
+    let value = match e {
+        None => return Some(absent),
+        Some(Expr::Const(value, _)) => value,
+        Some(Expr::Param { index, .. }) => &params[*index],
+        Some(Expr::Cast { input, from, to: DataType::Int8, .. }) if from.is_integer() => {
+            return count_of(Some(&**input), params, absent);
+        }
+        Some(_) => return None,
+    };
+    match value {
+        Datum::Null => Some(absent),
+        Datum::Int(count) => u64::try_from(*count).ok(),
+        _ => None,
+    }
+}
+
+/// For a query that can't be [peeled](peel): only the calls of its select list wait, with the items that can.
+fn calls_of_list(plan: &Plan, with_has_effects: bool, catalog: &CatalogSnapshot) -> Option<Parts> {
+    match &plan.op {
+        Operator::Limit { input, limit, offset: None } => {
+            let (source, stages) = calls_of_list(input, with_has_effects, catalog)?;
+            Some((limited(source, limit.clone()), stages))
+        }
+        Operator::Project { input, exprs } => {
+            // The effects that stay in the query have happened for all rows when the first one is fetched.
+            let follows_effects = input.has_effects() || with_has_effects;
+            let stays = |e: &Expr| is_steady_item(e) && (follows_effects || !can_wait(e, catalog));
+            let has_effects = exprs.iter().any(Expr::has_effects);
+            if !has_effects || exprs.iter().any(is_tied) || misses_setting(exprs, catalog, stays) {
+                return None;
+            }
+            let (inputs, items) = inputs_and_items(exprs, stays);
+            Some((project(Plan::clone(input), inputs), vec![Stage::Compute(items)]))
+        }
+        _ => None,
+    }
+}
+
+/// `true` for an item of a select list that is computed, and is not volatile.
+fn is_steady_item(e: &Expr) -> bool {
+    !e.is_volatile() && !matches!(e, Expr::Column { .. } | Expr::Const(..) | Expr::Param { .. })
+}
+
+/// `true` if an item that `stays` behind could miss a setting that another item makes.
+fn misses_setting(list: &[Expr], catalog: &CatalogSnapshot, stays: impl Fn(&Expr) -> bool) -> bool {
+    list.iter().any(|e| e.may_set(catalog)) && list.iter().any(stays)
+}
+
+fn can_wait(e: &Expr, catalog: &CatalogSnapshot) -> bool {
+    !is_tied(e) && !reads_tables(e, catalog)
 }
 
 /// `true` for a volatile expression that can't be computed apart from its query.
@@ -130,105 +217,57 @@ pub(super) fn reads_tables(e: &Expr, catalog: &CatalogSnapshot) -> bool {
     })
 }
 
-/// `true` if an expression names `set_config`, or a volatile routine that uses the session's state.
-fn may_set(e: &Expr, catalog: &CatalogSnapshot) -> bool {
-    e.any(&mut |part| match part {
-        Expr::Routine { routine, .. } if routine.desc.volatility == RoutineVolatility::Volatile => {
-            catalog.reach(routine.desc.head.id).shares_session_state
-        }
-        _ => is_set_config(part),
-    })
+fn columns_of(plan: &Plan) -> Vec<Expr> {
+    plan.types.iter().enumerate().map(|(at, ty)| Expr::column(at, ty.clone())).collect()
 }
 
-/// The input and the expressions that give a query's rows. OFFSET makes calls for rows that it does not give.
-fn select_list(plan: &Plan) -> Option<(&Plan, &[Expr])> {
-    match &plan.op {
-        Operator::Project { input, exprs } => Some((&**input, &exprs[..])),
-        Operator::Limit { input, offset: None, .. } => select_list(input),
-        _ => None,
-    }
+fn project(input: Plan, exprs: Vec<Expr>) -> Plan {
+    let (types, rows) = (exprs.iter().map(Expr::ty).collect(), input.rows);
+    Plan { op: Operator::Project { input: Box::new(input), exprs }, types, rows }
 }
 
-/// The conditions of the filters at the top of a plan, from the first with effects on. Those below a LIMIT are needed to
-/// count its rows.
-///
-/// They keep their order behind all others, so none sees a row that a policy or a security barrier before it rejects.
-fn late_conditions(source: &Plan) -> Option<Vec<Expr>> {
-    let condition = match &source.op {
-        Operator::Filter { input, condition } if input.has_effects() => {
-            let mut late = late_conditions(input)?;
-            late.extend_from_slice(condition.conjuncts());
-            return Some(late);
-        }
-        Operator::Filter { condition, .. } => condition,
-        Operator::Scan(scan) if scan.limit.is_none() && !scan.for_update => scan.filter.as_ref()?,
-        _ => return None,
+fn limited(input: Plan, limit: Option<Expr>) -> Plan {
+    let (types, rows) = (input.types.clone(), input.rows);
+    Plan { op: Operator::Limit { input: Box::new(input), limit, offset: None }, types, rows }
+}
+
+/// Divides a select list into inputs that are computed first, and items over those. An item that `stays` is an input.
+fn inputs_and_items(list: &[Expr], stays: impl Fn(&Expr) -> bool) -> (Vec<Expr>, Vec<Expr>) {
+    let (mut inputs, mut items) = (Vec::new(), list.to_vec());
+    let mut take = |e: &mut Expr| {
+        let field = Expr::column(inputs.len(), e.ty());
+        inputs.push(std::mem::replace(e, field));
     };
-    let parts = condition.conjuncts();
-    Some(parts[parts.iter().position(Expr::has_effects)?..].to_vec())
+    for item in &mut items {
+        if stays(item) { take(item) } else { for_each_column(item, &mut take) }
+    }
+    (inputs, items)
 }
 
-/// Removes the `count` [`late_conditions`] of a plan, and gives it a select list if it has none.
-fn drop_conditions(plan: &mut Plan, count: usize) {
-    if !matches!(plan.op, Operator::Project { .. }) {
-        let exprs = plan.types.iter().enumerate().map(|(at, ty)| Expr::column(at, ty.clone())).collect();
-        plan.op = Operator::Project { input: Box::new(plan.clone()), exprs };
-    }
-    if let Operator::Project { input, .. } = &mut plan.op {
-        drop_last(input, count);
-    }
-}
-
-/// Removes the last `count` conditions of the filters at the top of a plan.
-fn drop_last(source: &mut Plan, count: usize) {
-    let earlier = |condition: &Expr| {
-        let parts = condition.conjuncts();
-        match &parts[..parts.len().saturating_sub(count)] {
-            [] => None,
-            [only] => Some(only.clone()),
-            several => Some(Expr::And(several.to_vec())),
-        }
-    };
-    match &mut source.op {
-        Operator::Filter { input, condition } => {
-            let own = condition.conjuncts().len();
-            if count > own {
-                drop_last(input, count - own);
+/// A cursor's key column as an expression over the rows before the stages. A key makes no calls, so it need not wait.
+fn before(stages: &[Stage], mut key: Expr) -> Expr {
+    for stage in stages.iter().rev() {
+        let Stage::Compute(list) = stage else { continue };
+        for_each_column(&mut key, &mut |column| {
+            if let Expr::Column { index, .. } = *column {
+                *column = list[index].clone();
             }
-            *condition = earlier(condition).unwrap_or_else(|| Expr::bool(true));
-        }
-        Operator::Scan(scan) => scan.filter = scan.filter.as_ref().and_then(earlier),
-        _ => {}
+        });
+    }
+    key
+}
+
+fn for_each_column(e: &mut Expr, f: &mut dyn FnMut(&mut Expr)) {
+    match e {
+        Expr::Column { .. } => f(e),
+        _ => e.for_each_child_mut(&mut |child| for_each_column(child, f)),
     }
 }
 
-/// Replaces each item of a [`select_list`] for which `inputs_of` gives inputs by a row of these.
-fn replace_items(plan: &mut Plan, inputs_of: &mut dyn FnMut(usize, &Expr) -> Option<Vec<Expr>>) {
-    match &mut plan.op {
-        Operator::Project { exprs, .. } => {
-            for (at, e) in exprs.iter_mut().enumerate() {
-                if let Some(inputs) = inputs_of(at, e) {
-                    *e = Expr::Row(inputs);
-                    Arc::make_mut(&mut plan.types)[at] = DataType::Record;
-                }
-            }
-        }
-        Operator::Limit { input, .. } => {
-            replace_items(input, inputs_of);
-            plan.types = Arc::clone(&input.types);
-        }
-        _ => {}
-    }
-}
-
-/// Makes an expression one over a row of `inputs`, without parameters.
-fn take_inputs(e: &mut Expr, params: &[Datum], inputs: &mut Vec<Expr>) {
+/// Replaces parameters by their values, because the statement of a fetch does not have them.
+fn fill_in(e: &mut Expr, params: &[Datum]) {
     match e {
         Expr::Param { index, ty } => *e = Expr::Const(params[*index].clone(), ty.clone()),
-        Expr::Column { ty, .. } => {
-            let field = Expr::column(inputs.len(), ty.clone());
-            inputs.push(std::mem::replace(e, field));
-        }
-        _ => e.for_each_child_mut(&mut |child| take_inputs(child, params, inputs)),
+        _ => e.for_each_child_mut(&mut |child| fill_in(child, params)),
     }
 }

@@ -8,6 +8,7 @@ use meridian_plan::routine::syntax::{Kept, Source, Sql};
 use meridian_plan::routine::{KEY_COLUMN, Routine, Variable, VariableRow, Variables};
 use meridian_plan::{CommandTag, PlannedStatement, StatementPlan};
 
+use super::feed::Feed;
 use super::plans::{Calls, Form, Planned, Query, Usage, Value, in_statement};
 use super::postponed::Postponed;
 use super::steps::Run;
@@ -112,6 +113,11 @@ impl<'h, 'b> Run<'h, 'b> {
         let custom = self.custom_plan(query, &params)?;
         let query = custom.as_ref().map_or(query, |custom| &custom.query);
         let split = Postponed::split(&query.planned, &params, &self.host.statement().catalog, wanted);
+        // A query that keeps its LIMIT reads no further than that needs. Only the loop of a cursor keeps keys.
+        let split = split.filter(|(_, calls)| {
+            wanted != Wanted::AsAsked
+                || !Feed::takes_at_once(calls, !self.keeps_keys && self.host.is_atomic())
+        });
         let opening = split.map(|(rest, calls)| Box::new(query.with_plan(rest, calls)));
         let query = opening.as_deref().unwrap_or(query);
         // It may change settings, also by a function.

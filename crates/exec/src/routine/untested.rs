@@ -28,12 +28,13 @@ pub(super) async fn read(
     outcome: &mut Outcome,
 ) -> Result<()> {
     let most = UNTESTED_BYTES_MAX.min(stmt.memory.limits().0 / MEMORY_PARTS);
-    let mut bytes = stmt.deferred.cursors(|cursors| cursors.bytes());
+    let others = stmt.deferred.cursors(|cursors| cursors.bytes());
+    let mut bytes = others;
     while let Some(batch) = execution.next().await? {
         let known = outcome.rows.len();
         outcome.rows.extend(rows_of(&batch));
         bytes += bytes_of(&outcome.rows[known..]);
-        if bytes > most {
+        if bytes > most || postponed.overruns_limit(bytes - others) {
             outcome.is_tested = true;
             outcome.rows = test_all(stmt, execution, postponed, std::mem::take(&mut outcome.rows)).await?;
             break;
@@ -59,7 +60,9 @@ async fn test_all(
     if stmt.planned.is_read_only || stmt.writes_while_reading() {
         execution.leave_place();
         passed.test(stmt, first).await?;
-        while let Some(batch) = execution.next().await? {
+        while !passed.step.has_ended()
+            && let Some(batch) = execution.next().await?
+        {
             execution.leave_place();
             passed.test(stmt, rows_of(&batch)).await?;
         }
@@ -71,7 +74,7 @@ async fn test_all(
         tape.push(stmt, batch).await?;
     }
     passed.test(stmt, first).await?;
-    while done < tape.count() {
+    while done < tape.count() && !passed.step.has_ended() {
         let rows = rows_of(tape.find(stmt, done).await?.0);
         done += rows.len() as u64;
         passed.test(stmt, rows).await?;
@@ -89,6 +92,9 @@ struct Passed {
 impl Passed {
     async fn test(&mut self, stmt: &Statement, rows: Vec<Vec<Datum>>) -> Result<()> {
         for mut row in rows {
+            if self.step.has_ended() {
+                break;
+            }
             stmt.checkpoint().await?;
             if self.step.complete(stmt, &mut row).await? {
                 self.memory.grow(row.iter().map(Datum::heap_size).sum::<usize>() + ROW_BYTES)?;

@@ -105,7 +105,7 @@ pub async fn run_statement(statement: Arc<Statement>, query: &Query, wanted: Wan
         };
         let mut memory = statement.memory.reservation();
         let mut execution = Execution::start_for(statement.clone(), enough);
-        if let Some(postponed) = query.postponed.as_deref().filter(|postponed| postponed.has_conditions()) {
+        if let Some(postponed) = query.postponed.as_deref().filter(|postponed| postponed.rejects()) {
             Box::pin(super::untested::read(&statement, &mut execution, postponed, &mut outcome)).await?;
             outcome.scan.iter().for_each(|scan| scan.note_read(&statement));
             return Ok(outcome);

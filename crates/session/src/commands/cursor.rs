@@ -257,6 +257,7 @@ impl Session {
             return Err(SqlError::unsupported("FETCH or MOVE in a portal that is not a query")
                 .with_hint("Run the portal with the Execute message."));
         }
+        portal.check_reader()?;
         let Some(running) = portal.as_running() else { return Ok((0, None)) };
         if rows.is_none() && matches!(direction, FetchDirection::Forward(0) | FetchDirection::Relative(0)) {
             return Ok((running.is_on_row().into(), None));

@@ -4,7 +4,7 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 
 use meridian_catalog::{SchemaId, TableId};
-use meridian_datum::Datum;
+use meridian_datum::{Datum, SqlError};
 use meridian_exec::CursorPlace;
 use meridian_plan::modify::{InsertSource, ModifyAction};
 use meridian_plan::session::SessionStatement;
@@ -162,6 +162,16 @@ impl Portal {
 
     pub(crate) fn has_failed(&self) -> bool {
         matches!(self.state, PortalState::Failed)
+    }
+
+    /// Refuses a fetch of rows that a policy has chosen for another role. A held cursor outlives the role of its transaction.
+    pub(crate) fn check_reader(&self) -> Result<(), SqlError> {
+        match &self.state {
+            PortalState::Running(running) if self.hold != Hold::Session => {
+                running.readers.check(&running.statement)
+            }
+            _ => Ok(()),
+        }
     }
 
     /// See [`Running::has_met_conflict`].

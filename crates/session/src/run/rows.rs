@@ -304,6 +304,7 @@ impl Session {
         max_rows: u32,
         sink: &mut dyn ResultSink,
     ) -> Result<(), SqlError> {
+        portal.check_reader()?;
         let limit = if max_rows == 0 { u64::MAX } else { max_rows.into() };
         let running = match &mut portal.state {
             PortalState::Running(running) => running,

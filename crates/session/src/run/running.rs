@@ -6,7 +6,7 @@
 use std::sync::Arc;
 
 use meridian_datum::{Batch, Datum, SqlError};
-use meridian_exec::routine::{Cursor, Postponed, only_forward};
+use meridian_exec::routine::{Cursor, Postponed, Readers, only_forward};
 use meridian_exec::{CursorPlace, Execution, Source, Statement, Tape, is_retry};
 use meridian_plan::routine::KEY_COLUMN;
 use meridian_plan::session::FetchDirection;
@@ -49,6 +49,7 @@ pub(crate) struct Running {
     first_key: Option<usize>,
     /// Has the key of the last row that was passed.
     place: CursorPlace,
+    pub(super) readers: Readers,
     /// The number of batches whose functions have written rows.
     pub(crate) writing_batches: u32,
     /// An estimate for the batches that suspended operators hold.
@@ -92,6 +93,11 @@ fn calls_before_first_row(plan: &Plan) -> bool {
     }
 }
 
+/// A value that changes whenever the transaction of a statement writes.
+fn written(statement: &Statement) -> impl PartialEq + use<> {
+    (statement.txn.written_bytes(), statement.deferred.footprint(|footprint| footprint.writes))
+}
+
 impl Running {
     fn new(statement: Arc<Statement>, place: CursorPlace, scroll: Option<bool>) -> Self {
         let columns = statement.planned.columns.as_deref().unwrap_or_default();
@@ -108,6 +114,7 @@ impl Running {
             scroll,
             first_key,
             place,
+            readers: Readers::default(),
             writing_batches: 0,
             batch_bytes: 0,
             reliance: None,
@@ -127,7 +134,9 @@ impl Running {
             }
             Source::Point { rows, .. } => {
                 place.scan.iter().for_each(|scan| scan.note_read(&statement));
-                Running::over(statement, rows.unwrap_or_default(), (0, place), scroll)
+                let mut running = Running::over(statement, rows.unwrap_or_default(), (0, place), scroll);
+                running.readers.note(&running.statement.planned, &running.statement);
+                running
             }
         }
     }
@@ -150,6 +159,7 @@ impl Running {
         let rows = batch_of(&statement, cursor.rows())?;
         let mut running =
             Running::over(statement, rows, (cursor.at as u64, cursor.place()), Some(cursor.scrolls));
+        running.readers.clone_from(cursor.readers());
         if let (Some((postponed, rows)), StatementPlan::Query(plan)) =
             (cursor.waiting(), &running.statement.planned.plan)
         {
@@ -233,6 +243,11 @@ impl Running {
         loop {
             if let Some(waiting) = self.waiting.as_mut().filter(|waiting| !waiting.is_empty()) {
                 let rows = Box::pin(waiting.complete(most)).await;
+                if waiting.has_ended() {
+                    // An error behind the LIMIT is none of the query's, but a conflict still concerns the transaction.
+                    let conflict = self.error.take().filter(is_retry);
+                    (self.waiting, self.execution, self.error) = (None, None, conflict);
+                }
                 if let Err(e) = &rows {
                     (self.waiting, self.execution, self.error) = (None, None, Some(e.clone()));
                 }
@@ -247,23 +262,29 @@ impl Running {
             };
             let Some(waiting) = &mut self.waiting else { return Ok(Some(batch)) };
             waiting.refill(batch);
-            let planned = &self.statement.planned;
-            if planned.runs_routines && !planned.is_read_only && !self.statement.writes_while_reading() {
-                Box::pin(self.keep()).await?;
+            if self.reads_before_calls() {
+                while self.is_reading() {
+                    Box::pin(self.keep_batch()).await?;
+                }
             }
         }
+    }
+
+    /// `true` if the query must have read all its rows before a postponed call writes.
+    fn reads_before_calls(&self) -> bool {
+        let planned = &self.statement.planned;
+        planned.runs_routines && !planned.is_read_only && !self.statement.writes_while_reading()
     }
 
     /// The next rows of the execution.
     async fn read(&mut self) -> Result<Option<Batch>, SqlError> {
         let Some(execution) = &mut self.execution else { return self.error.clone().map_or(Ok(None), Err) };
         let statement = &self.statement;
-        let written =
-            || (statement.txn.written_bytes(), statement.deferred.footprint(|footprint| footprint.writes));
-        let before = statement.planned.calls_volatile.then(written);
+        self.readers.note(&statement.planned, statement);
+        let before = statement.planned.calls_volatile.then(|| written(statement));
         let rows = execution.next().await;
         execution.leave_place();
-        if before.is_some_and(|before| before != written()) {
+        if before.is_some_and(|before| before != written(statement)) {
             self.writing_batches = self.writing_batches.saturating_add(1);
         }
         match &rows {
@@ -289,9 +310,27 @@ impl Running {
     /// Reads all rows that are left. Postponed calls and an error of the query wait for the fetch that reaches them.
     pub(crate) async fn keep(&mut self) -> Result<(), SqlError> {
         while self.is_reading() {
+            if self.waiting.as_ref().is_some_and(|waiting| waiting.overruns_limit())
+                && !self.reads_before_calls()
+            {
+                return Box::pin(self.finish_ahead()).await;
+            }
             self.keep_batch().await?;
         }
         Ok(())
+    }
+
+    /// Makes the postponed calls before their fetches, so that a LIMIT ends the query. Their error waits for its fetch.
+    async fn finish_ahead(&mut self) -> Result<(), SqlError> {
+        let before = written(&self.statement);
+        let outcome = self.finish().await;
+        if before != written(&self.statement) {
+            self.writing_batches = self.writing_batches.saturating_add(1);
+        }
+        match outcome {
+            Err(e) if is_transient(&e) || self.error.is_none() => Err(e),
+            _ => Ok(()),
+        }
     }
 
     async fn keep_batch(&mut self) -> Result<(), SqlError> {

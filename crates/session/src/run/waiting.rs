@@ -22,6 +22,8 @@ pub(super) struct Waiting {
     rows: Tape,
     /// The number of `rows` whose calls are made.
     done: u64,
+    /// The size of the rows that were read before a fetch needed them.
+    bytes_ahead: usize,
 }
 
 impl Waiting {
@@ -33,11 +35,21 @@ impl Waiting {
             ..(*statement.planned).clone()
         });
         let rows = Tape::new(&statement);
-        Waiting { postponed, planned, statement, rows, done: 0 }
+        Waiting { postponed, planned, statement, rows, done: 0, bytes_ahead: 0 }
     }
 
     pub(super) fn is_empty(&self) -> bool {
         self.done == self.rows.count()
+    }
+
+    /// See [`Postponed::has_ended`].
+    pub(super) fn has_ended(&self) -> bool {
+        self.postponed.has_ended()
+    }
+
+    /// See [`Postponed::overruns_limit`].
+    pub(super) fn overruns_limit(&self) -> bool {
+        self.postponed.overruns_limit(self.bytes_ahead)
     }
 
     /// Takes the next rows while it is empty.
@@ -47,6 +59,7 @@ impl Waiting {
 
     /// Takes further rows, which the query's `statement` has read.
     pub(super) async fn push(&mut self, statement: &Statement, batch: Batch) -> Result<(), SqlError> {
+        self.bytes_ahead += batch.heap_size();
         self.rows.push(statement, batch).await
     }
 
@@ -56,6 +69,9 @@ impl Waiting {
         let (batch, first) = self.rows.find(&self.statement, self.done).await?;
         let (mut rows, mut bytes, mut tested) = (Vec::new(), 0, 0);
         for at in first..batch.len() {
+            if self.postponed.has_ended() {
+                break;
+            }
             let mut row = batch.row(at);
             tested += 1;
             if !self.postponed.complete(&self.statement, &mut row).await? {
