@@ -126,7 +126,7 @@ async fn a_range_of_ctids_costs_its_own_rows() {
         ("(id int primary key)", "g * 1000", "between '(4,0)' and '(4,65535)'", 33),
         ("(id bigint primary key)", "g * -1000", "between '(3,1)' and '(4,0)'", 33),
         ("(a int, b int, primary key (a, b))", "g / 10, g % 10", "between '(20,0)' and '(23,65535)'", 20),
-        ("(n int)", "g", "> '(1,0)'", 953),
+        ("(n int)", "g", "> '(1,0)'", 952),
         ("(id text primary key)", "g", ">= '(1,1)'", 0),
     ] {
         number(&format!(

@@ -58,14 +58,19 @@ pub(crate) struct Blocks {
     /// Keys below 1, and pairs that overflow a block, have the odd blocks. Otherwise they have the upper half of all
     /// blocks, which no size of a table could cover.
     alternates: bool,
+    /// No row has offset 1 in a block after the first. Programs bound ranges of pages by such values, and a query does
+    /// not tell whether its bound is a page or a row. Offsets then go up to `rows + 1`.
+    spares_starts: bool,
 }
 
 /// Offsets have 15 bits, because some drivers read them with a sign, and would then name a row of the block before.
-pub(crate) const LOW: Blocks = Blocks { rows: 32_767, keys: 32_767 * (NEGATIVE - 2), alternates: true };
+pub(crate) const LOW: Blocks =
+    Blocks { rows: 32_766, keys: 32_766 * (NEGATIVE - 2), alternates: true, spares_starts: true };
 /// The blocks of clusters at version 5.
-pub(crate) const SHORT: Blocks = Blocks { alternates: false, ..LOW };
+pub(crate) const SHORT: Blocks = Blocks { rows: 32_767, keys: 32_767 * (NEGATIVE - 2), ..LONG };
 /// The blocks of clusters before version 5.
-pub(crate) const LONG: Blocks = Blocks { rows: 65_535, keys: 1 << 46, alternates: false };
+pub(crate) const LONG: Blocks =
+    Blocks { rows: 65_535, keys: 1 << 46, alternates: false, spares_starts: false };
 
 /// A block and an offset.
 pub(super) type Place = (u64, u64);
@@ -77,26 +82,42 @@ impl Blocks {
         (number * step + i64::from(is_second) * second) as u64
     }
 
+    /// Moves a row from the start of its block to the end of the block before. The order of rows stays.
+    fn off_start(self, place: Place) -> Place {
+        match place {
+            (block @ 1..WIDE, 1) if self.spares_starts => (block - 1, self.rows as u64 + 1),
+            _ => place,
+        }
+    }
+
+    /// Undoes [`Self::off_start`].
+    fn unmoved(self, (block, offset): Place) -> Place {
+        let is_moved = self.spares_starts && block < WIDE && offset == self.rows as u64 + 1;
+        if is_moved { (block + 1, 1) } else { (block, offset) }
+    }
+
     /// The place of a key of one integer.
     pub(super) fn of_integer(self, n: i64) -> Place {
         let Blocks { rows, keys, .. } = self;
-        match n {
+        self.off_start(match n {
             1.. if n < keys => (self.block((n - 1) / rows, false), ((n - 1) % rows + 1) as u64),
             ..1 if n >= -keys => (self.block(-n / rows, true), (1 - n % rows) as u64),
             _ => (WIDE, n as u64),
-        }
+        })
     }
 
     /// The place of a key of two integers; `None` if it is wide.
     pub(super) fn of_pair(self, a: i64, b: i64) -> Option<Place> {
         let fits = (0..NEGATIVE).contains(&a) && (0..65_535.min(2 * self.rows)).contains(&b);
-        let place = fits.then(|| (self.block(a, b >= self.rows), (b % self.rows + 1) as u64));
+        // A block has the rows of one `a` only, so that its range reads no others.
+        let first = 1 + i64::from(self.spares_starts);
+        let place = fits.then(|| (self.block(a, b >= self.rows), (b % self.rows + first) as u64));
         place.filter(|(block, _)| *block < u64::from(u32::MAX))
     }
 
     /// The place of a row of a table without a primary key.
     pub(super) fn of_row_id(self, id: i64) -> Place {
-        row_id::place(id, self.rows as u64).unwrap_or((WIDE, id as u64))
+        self.off_start(row_id::place(id, self.rows as u64).unwrap_or((WIDE, id as u64)))
     }
 }
 
@@ -147,7 +168,7 @@ fn of_row_id(id: &Datum, blocks: Blocks) -> Datum {
 
 /// The only row id that a row with this `ctid` can have.
 fn row_id_of(value: &Datum, blocks: Blocks) -> i64 {
-    match parts(expect_plain(value).bytes()) {
+    match blocks.unmoved(parts(expect_plain(value).bytes())) {
         (WIDE.., offset) => offset as i64,
         (block, offset) => row_id::at(block, offset, blocks.rows as u64),
     }
@@ -189,19 +210,22 @@ pub(super) fn order(left: Place, right: Place) -> Result<Ordering> {
     }
 }
 
-/// The order for `left >= right` and `left < right`, which cut before `right`. With `by_pages`, `right` is taken for the
-/// bound of a range and not for a row, so its offset 1 means the whole page.
-pub(super) fn cut(left: Place, right: Place, by_pages: bool) -> Result<Ordering> {
-    let starts_page = by_pages && left.0 >= WIDE && right.0 < WIDE && right.1 == 1;
-    order(left, if starts_page { (right.0, 0) } else { right })
+/// The order for [`LOW`] blocks. Their rows leave offset 1 free, so a wide value takes it for the bound of a range too.
+pub(super) fn cut(left: Place, right: Place) -> Result<Ordering> {
+    let beside = |place: Place, other: Place| match place {
+        (block @ 1..WIDE, 1) if other.0 >= WIDE => (block, 0),
+        _ => place,
+    };
+    order(beside(left, right), beside(right, left))
 }
 
 /// The number of blocks in each series.
 pub(super) const NEGATIVE: i64 = 1 << 31;
 
 /// The only key of one whole number that a row with this `ctid` can have.
-fn key_of(value: &Datum, Blocks { rows, alternates, .. }: Blocks) -> i64 {
-    let (block, offset) = parts(expect_plain(value).bytes());
+fn key_of(value: &Datum, blocks: Blocks) -> i64 {
+    let Blocks { rows, alternates, .. } = blocks;
+    let (block, offset) = blocks.unmoved(parts(expect_plain(value).bytes()));
     let (number, is_second) = match block as i64 {
         ..0 => return offset as i64,
         block if alternates => (block / 2, block % 2 == 1),
@@ -234,14 +258,16 @@ const JOIN: ScalarFn = |_, parts| {
 
 pub(super) const FUNCTIONS: &[FunctionDef] = &[
     def("meridian_low_ctid_key", &[T], Ty::Int8, |_, a| Ok(Datum::Int(key_of(&a[0], LOW)))),
+    def("meridian_low_row_ctid", &[Ty::Int8], T, |_, a| Ok(of_row_id(&a[0], LOW))),
+    def("meridian_low_row_ctid_key", &[T], Ty::Int8, |_, a| Ok(Datum::Int(row_id_of(&a[0], LOW)))),
     // Only for `ctid::text::point`: the offset of a wide value fits no page.
     def("meridian_tid_on_page", &[T], T, |_, a| {
         let (block, offset) = parts(expect_plain(&a[0]).bytes());
         Ok(TID.value(stored(if block >= WIDE { 0 } else { block }, offset)))
     }),
-    def("meridian_tid_cut", &[T, T, Ty::Bool], Ty::Int4, |_, a| {
+    def("meridian_tid_cut", &[T, T], Ty::Int4, |_, a| {
         let [left, right] = [0, 1].map(|at| parts(expect_plain(&a[at]).bytes()));
-        cut(left, right, a[2].expect_bool() == Some(true)).map(|order| Datum::Int(order as i64))
+        cut(left, right).map(|order| Datum::Int(order as i64))
     }),
     def("meridian_short_ctid_key", &[T], Ty::Int8, |_, a| Ok(Datum::Int(key_of(&a[0], SHORT)))),
     def("meridian_short_row_ctid", &[Ty::Int8], T, |_, a| Ok(of_row_id(&a[0], SHORT))),
@@ -268,6 +294,18 @@ mod tests {
                 for n in edge - 2..=edge + 2 {
                     assert_eq!(key_of(&of_key(&[Datum::Int(n)], blocks, |_| 0), blocks), n);
                 }
+            }
+        }
+    }
+
+    #[test]
+    fn no_row_starts_a_later_block() {
+        for n in 1..3 * LOW.rows {
+            let id = row_id::narrow(0, n as u64);
+            assert_eq!(row_id_of(&of_row_id(&Datum::Int(id), LOW), LOW), id);
+            let places = [LOW.of_integer(n), LOW.of_integer(1 - n), LOW.of_row_id(id)];
+            for (block, offset) in places.into_iter().chain(LOW.of_pair(1, n - 1)) {
+                assert!((1..=32_767).contains(&offset) && (block == 0 || offset > 1), "{n}");
             }
         }
     }

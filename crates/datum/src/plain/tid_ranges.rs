@@ -87,7 +87,9 @@ impl KeyShape {
         match self {
             KeyShape::Integer => both(LOW.of_integer(key)),
             KeyShape::RowId => both(LOW.of_row_id(key)),
-            KeyShape::Pair | KeyShape::Wide => ((2 * key as u64, 1), (2 * key as u64 + 1, LOW.rows as u64)),
+            KeyShape::Pair | KeyShape::Wide => {
+                ((2 * key as u64, 2), (2 * key as u64 + 1, LOW.rows as u64 + 1))
+            }
         }
     }
 
@@ -141,8 +143,8 @@ fn first_key(run: KeyRun, holds: impl Fn(i64) -> bool) -> i64 {
 }
 
 /// `false` if no wide row can pass a lower bound, or fail on it.
-fn reaches_wide(low: Place, by_pages: bool) -> bool {
-    low.0 >= WIDE || !tid::cut((WIDE, 0), low, by_pages).is_ok_and(std::cmp::Ordering::is_lt)
+fn reaches_wide(low: Place) -> bool {
+    low.0 >= WIDE || !tid::cut((WIDE, 0), low).is_ok_and(std::cmp::Ordering::is_lt)
 }
 
 /// The least and the greatest `tid`, which stand for the missing bounds of a range.
@@ -150,18 +152,17 @@ pub fn tid_ends() -> [Datum; 2] {
     [0, u64::MAX].map(|end| TID.value(tid::stored(end, end)))
 }
 
-/// `meridian_ctid_span(shape, edge, low, low goes by pages, high)`. Span `n` has the edges `2n` and `2n + 1`.
+/// `meridian_ctid_span(shape, edge, low, high)`. Span `n` has the edges `2n` and `2n + 1`.
 pub(super) const FUNCTIONS: &[FunctionDef] =
-    &[def("meridian_ctid_span", &[Ty::Int4, Ty::Int4, T, Ty::Bool, T], Ty::Int8, |_, a| {
+    &[def("meridian_ctid_span", &[Ty::Int4, Ty::Int4, T, T], Ty::Int8, |_, a| {
         let number = |at: usize| a[at].expect_int().and_then(|n| usize::try_from(n).ok());
         let shape = number(0).and_then(|shape| KeyShape::ALL.get(shape));
         let Some((shape, edge)) = shape.zip(number(1)).filter(|(shape, edge)| edge / 2 < shape.span_count())
         else {
             return Ok(Datum::Null);
         };
-        let [low, high] = [2, 4].map(|at| tid::parts(expect_plain(&a[at]).bytes()));
-        let (start, end) =
-            shape.span(edge / 2, low, high, reaches_wide(low, a[3].expect_bool() == Some(true)));
+        let [low, high] = [2, 3].map(|at| tid::parts(expect_plain(&a[at]).bytes()));
+        let (start, end) = shape.span(edge / 2, low, high, reaches_wide(low));
         Ok(Datum::Int(if edge % 2 == 0 { start } else { end }))
     })];
 
@@ -197,7 +198,7 @@ mod tests {
 
     #[test]
     fn pages_cover_each_narrow_pair() {
-        for (a, b) in [(0, 0), (0, 32_767), (7, 32_766), (7, 65_533), (NEGATIVE - 1, 0)] {
+        for (a, b) in [(0, 0), (0, 32_767), (7, 0), (7, 32_766), (7, 65_531), (NEGATIVE - 1, 0)] {
             let place = LOW.of_pair(a, b).unwrap();
             assert!(place.0 < KeyShape::Pair.pages_for(a));
             assert_eq!(KeyShape::Pair.span(0, place, place, false), (a, a));

@@ -28,8 +28,6 @@ pub(crate) struct PlanDraft {
     pub(super) hints: super::spanner_dialect::PlacedHints,
     /// The `ctid`s that conditions have compared with a bound, until their SELECT takes them.
     pub(super) ranged_ctids: Vec<Expr>,
-    /// The WHERE that is being bound belongs to a query that selects a `ctid`.
-    pub(super) selects_ctid: bool,
     pub(super) xmins: super::xmin::Xmins,
     pub(super) marks: super::update_mark::UpdateMarks,
 }

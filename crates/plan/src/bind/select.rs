@@ -20,7 +20,6 @@ use super::order::{direction, ordinal};
 use super::query::{Consumer, OutCol, has_distinct};
 use super::scope::{Scope, find_table, missing_table};
 use super::set_functions::SetFunctions;
-use super::system_column::is_ctid;
 use super::types::needs_equality;
 use super::window::Windows;
 use super::{At, Binder, BoundQuery, NamedExpr, name_of, names_of, pos, position_of};
@@ -160,10 +159,7 @@ impl Binder<'_> {
         self.keeps_calls = keeps_calls;
         let outer_ranges = self.draft.ranged_ctids.len();
         if let Some(w) = &s.selection {
-            let outer_selects = self.draft.selects_ctid;
-            self.draft.selects_ctid |= items.iter().any(|item| item.named.expr.any(&mut is_ctid));
             let condition = self.condition(w, &mut Cx::new(&scope, Clause::Where))?;
-            self.draft.selects_ctid = outer_selects;
             self.bind_postponed(&mut rel, postponed, condition.conjuncts())?;
             rel = rel.filter(conjuncts(condition));
         }

@@ -26,7 +26,8 @@ use crate::expr::Expr;
 
 const CTID: &str = "meridian_low_ctid";
 const SHORT_CTID: &str = "meridian_short_ctid";
-const ROW_CTID: &str = "meridian_short_row_ctid";
+const ROW_CTID: &str = "meridian_low_row_ctid";
+const SHORT_ROW_CTID: &str = "meridian_short_row_ctid";
 const OLD_CTID: &str = "meridian_ctid";
 const OLD_ROW_CTID: &str = "meridian_row_ctid";
 /// Compares for `>=` and `<`, from cluster version 6 on.
@@ -39,7 +40,7 @@ const XMAX: &str = "xmax";
 pub fn ctid_function(catalog: &CatalogSnapshot, table: &TableDesc) -> &'static str {
     let (of_key, of_row_id) = match (catalog.has(Gate::Sql6), catalog.has(Gate::Sql5)) {
         (true, _) => (CTID, ROW_CTID),
-        (false, true) => (SHORT_CTID, ROW_CTID),
+        (false, true) => (SHORT_CTID, SHORT_ROW_CTID),
         (false, false) => (OLD_CTID, OLD_ROW_CTID),
     };
     if table.has_row_id() { of_row_id } else { of_key }
@@ -50,7 +51,8 @@ pub(crate) fn inverse_of_ctid(function: &str) -> Option<&'static str> {
     match function {
         CTID => Some("meridian_low_ctid_key"),
         SHORT_CTID => Some("meridian_short_ctid_key"),
-        ROW_CTID => Some("meridian_short_row_ctid_key"),
+        ROW_CTID => Some("meridian_low_row_ctid_key"),
+        SHORT_ROW_CTID => Some("meridian_short_row_ctid_key"),
         OLD_CTID => Some("meridian_ctid_key"),
         OLD_ROW_CTID => Some("meridian_row_ctid_key"),
         _ => None,
@@ -167,25 +169,10 @@ impl Binder<'_> {
                     (TID_CUT, if symbol == "<=" { ">=" } else { "<" })
                 }
             };
-            if compare == TID_CUT {
-                let by_pages = self.is_page_bound(&args[0], &args[1]);
-                args.push(Expr::Const(Datum::Bool(by_pages), DataType::Bool));
-            }
             let order = self.call_named(compare, args, at)?;
             return self.operator(symbol, order, Expr::Const(Datum::Int(0), DataType::Int4), at);
         }
         Ok(comparison)
-    }
-
-    /// Whether offset 1 in the `bound` of `ctid >= bound` or `ctid < bound` means a whole page. It must not if the bound
-    /// may be a narrow row's own `ctid`, because wide rows sort after that row but lie on a page before it. Such a bound
-    /// is read from a table, or comes back from a client that selects `ctid`s.
-    fn is_page_bound(&self, ctid: &Expr, bound: &Expr) -> bool {
-        let reads_rows = bound.any(&mut |e| {
-            !matches!(e, Expr::Const(..) | Expr::Param { .. } | Expr::Cast { .. } | Expr::Call { .. })
-        });
-        key_of_ctid(ctid)
-            .is_some_and(|(shape, _)| shape == KeyShape::Wide || !(reads_rows || self.draft.selects_ctid))
     }
 
     /// Prepares the input of a cast. Programs find a row's page as `(ctid::text::point)[0]`, which must be the page that

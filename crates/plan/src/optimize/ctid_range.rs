@@ -15,8 +15,6 @@ struct Bound<'e> {
     key: &'e Expr,
     value: &'e Expr,
     is_lower: bool,
-    /// Offset 1 of the value means its whole page.
-    by_pages: &'e Expr,
 }
 
 fn bound<'e>(get: &Get, cond: &'e Expr) -> Option<Bound<'e>> {
@@ -25,9 +23,7 @@ fn bound<'e>(get: &Get, cond: &'e Expr) -> Option<Bound<'e>> {
     else {
         return None;
     };
-    let ([left, right, by_pages], TID_CUT, ">=" | "<") =
-        (operands.as_slice(), cut.def.name, function.def.name)
-    else {
+    let ([left, right], TID_CUT, ">=" | "<") = (operands.as_slice(), cut.def.name, function.def.name) else {
         return None;
     };
     let (own, is_inclusive) = (ColSet::from_cols(get.cols.iter().copied()), function.def.name == ">=");
@@ -35,7 +31,7 @@ fn bound<'e>(get: &Get, cond: &'e Expr) -> Option<Bound<'e>> {
         |(ctid, value, is_lower)| {
             let (shape, key) = key_of_ctid(ctid)?;
             let is_range = key.cols().intersects(&own) && value.is_pure() && value.may_hoist(&own);
-            is_range.then_some(Bound { shape, key, value, is_lower, by_pages })
+            is_range.then_some(Bound { shape, key, value, is_lower })
         },
     )
 }
@@ -63,14 +59,10 @@ pub(super) fn implied(get: &Get, conds: &crate::logical::Conjuncts) -> Option<Ex
         |bound: Option<&Bound<'_>>, end| bound.map_or(Expr::Const(end, tid.clone()), |b| b.value.clone());
     let [least, greatest] = tid_ends();
     let (low, high) = (or_end(lower, least), or_end(upper, greatest));
-    let by_pages = lower.map_or(Expr::Const(Datum::Bool(false), DataType::Bool), |b| b.by_pages.clone());
     let edge = |edge: usize| {
         let [shape, edge] =
             [first.shape as i64, edge as i64].map(|n| Expr::Const(Datum::Int(n), DataType::Int4));
-        folded(built_in(
-            "meridian_ctid_span",
-            vec![shape, edge, low.clone(), by_pages.clone(), high.clone()],
-        )?)
+        folded(built_in("meridian_ctid_span", vec![shape, edge, low.clone(), high.clone()])?)
     };
     if first.shape == KeyShape::Wide {
         return compare("<=", edge(0)?, edge(1)?);
