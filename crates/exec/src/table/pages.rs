@@ -32,8 +32,11 @@ pub(crate) async fn relation_size(stmt: &Statement, args: &[Datum]) -> Result<Da
     else {
         return Ok(estimate);
     };
-    // The pages tell of the keys, so only a role that could copy the table gets them.
-    let may_read = stmt.authority().may(catalog, table.id.into(), Part::Whole).has(Privileges::SELECT);
+    // The pages tell of the keys, so only a role that may read a `ctid` gets them. A partition's rows are read through
+    // the tables above it as well.
+    let above = catalog.partition_ancestors(table);
+    let tables: Vec<&TableDesc> = above.iter().map(|t| &***t).chain([&**table]).collect();
+    let may_read = tables.iter().any(|through| reads_key(stmt, table, through));
     if !table.id.is_temporary() && (!may_read || catalog.is_elsewhere(table.id.0, session.database())) {
         return Ok(estimate);
     }
@@ -47,9 +50,20 @@ pub(crate) async fn relation_size(stmt: &Statement, args: &[Datum]) -> Result<Da
     });
     let pages = stmt.cancel.guard(pages(stmt, apart.as_deref().unwrap_or(txn), table)).await??;
     // Policies may hide the outermost row, so the pages give only its magnitude.
-    let is_blurred = table.notes.security.enabled && pages > 0;
+    let is_blurred = tables.iter().any(|t| t.notes.security.enabled) && pages > 0;
     let pages = if is_blurred { pages.next_power_of_two().min(u32::MAX.into()) } else { pages };
     Ok(Datum::Int(bytes.max((pages * PAGE_BYTES) as i64)))
+}
+
+/// `true` if the role may select the key of `table` from `through`, which is that table or one above it.
+fn reads_key(stmt: &Statement, table: &TableDesc, through: &TableDesc) -> bool {
+    let (who, catalog) = (stmt.authority(), &*stmt.catalog);
+    let reads = |ordinal: usize| {
+        let own = through.column_by_name(&table.columns[ordinal].name);
+        own.is_some_and(|(_, column)| who.may_read(catalog, through.id.into(), column.id))
+    };
+    who.may(catalog, through.id.into(), Part::Whole).has(Privileges::SELECT)
+        || table.key_ordinals().into_iter().all(reads)
 }
 
 /// The `relpages` that ANALYZE notes, or -1 if an `int4` can't hold them. Every role sees them, so they give only the
