@@ -87,3 +87,9 @@ ALTER DATABASE shop SET extra_float_digits = -3;
 ALTER DATABASE shop SET bytea_output = escape;
 ALTER DATABASE shop SET search_path = "$user", public, "Odd ""one";
 ALTER ROLE ann IN DATABASE shop SET app.tenant = 'it''s';
+
+-- The target computes this column with the database's order of day and month.
+SET datestyle = 'SQL, DMY';
+CREATE FUNCTION day_of(text) RETURNS date LANGUAGE sql IMMUTABLE AS 'SELECT $1::date';
+CREATE TABLE typed_days (typed text PRIMARY KEY, day date GENERATED ALWAYS AS (day_of(typed)) STORED);
+INSERT INTO typed_days VALUES ('02/03/2026');

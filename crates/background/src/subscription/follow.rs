@@ -127,16 +127,19 @@ async fn follow(
         setting("session_replication_role", "replica"),
         // A conflict is met by beginning anew at the last place.
         setting("transparent_retries", "off"),
-        setting("datestyle", "ISO"),
         // A policy must refuse a change, and not hide its row.
         setting("row_security", "off"),
     ];
     // Generated columns and defaults are computed under these settings of the database's clients, as in PostgreSQL.
     let is_computed_by = |name: &str| {
-        ["timezone", "default_text_search_config"].iter().any(|own| name.eq_ignore_ascii_case(own))
+        ["timezone", "datestyle", "default_text_search_config"]
+            .iter()
+            .any(|own| name.eq_ignore_ascii_case(own))
     };
     let own = catalog.database_by_id(subscription.database).map(|d| settings_in(&d.notes.hints));
     settings.extend(own.into_iter().flatten().filter(|(name, _)| is_computed_by(name)));
+    // This keeps the database's order of day and month, which the publisher's ISO dates do not depend on.
+    settings.push(setting("datestyle", "ISO"));
     if import::is_import(subscription, &catalog) {
         settings.extend(import::SETTINGS.map(|(name, value)| setting(name, value)));
     }
