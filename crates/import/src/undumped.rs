@@ -95,6 +95,15 @@ fn queries(major: u32) -> Vec<String> {
         "SELECT DISTINCT format('the disabled triggers of constraint %I on table %s', conname, tgrelid::regclass)
          FROM pg_trigger JOIN pg_constraint c ON c.oid = tgconstraint WHERE contype <> 't' AND tgenabled <> 'O'"
             .to_owned(),
+        // Foreign keys act in the order of their creation, and a dump creates them in the order of their names.
+        "SELECT format('the order of the foreign keys %I and %I on table %s, which act differently on the same columns',
+                       a.conname, b.conname, a.conrelid::regclass)
+         FROM pg_constraint a JOIN pg_constraint b
+           ON (a.conrelid, a.confrelid, a.conkey, a.confkey) = (b.conrelid, b.confrelid, b.conkey, b.confkey)
+         WHERE a.contype = 'f' AND a.conparentid = 0 AND b.conparentid = 0 AND a.oid < b.oid AND a.conname > b.conname
+           AND (translate(a.confdeltype::text || a.confupdtype::text, 'r', 'a')
+                <> translate(b.confdeltype::text || b.confupdtype::text, 'r', 'a'))"
+            .to_owned(),
         // The copy of the roles has only the memberships of users' roles.
         format!(
             "SELECT DISTINCT format('the membership of the built-in role %s in role %s', member::regrole, roleid::regrole)
