@@ -194,7 +194,7 @@ impl GrpcTransport {
             speaks_from: self.config.version.spoken().oldest.get(),
             speaks_to: self.config.version.spoken().newest.get(),
             process: self.process,
-            snapshots: false,
+            aside: false,
             turns: self.links.get().map_or(0, |links| links.turns() as u32),
         }
     }
@@ -246,7 +246,7 @@ impl GrpcTransport {
             return Err(impostor(from, &route));
         }
         let reading = self.read_frames((from, hello.process), first, frames, stop);
-        if hello.snapshots {
+        if hello.aside {
             return reading.await;
         }
         tracing::debug!(peer = from.get(), "stream from peer");
@@ -355,10 +355,11 @@ impl Transport for GrpcTransport {
             None => message,
         };
         match self.ways.read().get(&to) {
-            Some(way) if message.is_snapshot() && self.config.version.has(Gate::Replication6) => {
+            Some(way) if !self.config.version.has(Gate::Replication6) => way.route.queue.push(message),
+            Some(way) if message.is_snapshot() => {
                 way.route.send_snapshot(message, &way.detour, &self.runtime)
             }
-            Some(way) => way.route.queue.push(message),
+            Some(way) => way.route.send(message),
             None => Err(SendError::Disconnected),
         }
     }

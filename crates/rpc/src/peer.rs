@@ -310,6 +310,11 @@ impl PeerMessage {
         matches!(self, PeerMessage::SnapshotOffer { .. } | PeerMessage::SnapshotChunk { .. })
     }
 
+    /// True for the messages that leases and clocks wait for. They may overtake any other, also one of their kind.
+    pub fn is_urgent(&self) -> bool {
+        matches!(self, PeerMessage::Beat(_) | PeerMessage::BeatAnswer(_) | PeerMessage::Time(_))
+    }
+
     /// True for what must not be dropped because a queue is full: it is bounded by what the receiver asked for itself,
     /// and it would wait for it in vain.
     pub fn is_answer(&self) -> bool {

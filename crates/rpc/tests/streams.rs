@@ -247,6 +247,37 @@ async fn from_version_6_on_snapshots_hold_up_no_other_message() {
     }
 }
 
+/// The first bulk data opens the beats' connection, so a beat overtakes only in a later round.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn from_version_6_on_beats_overtake_bulk_data() {
+    let heavy = PeerMessage::Closed(vec![
+        GroupClosed {
+            group: GroupId::new(1),
+            closed: ClosedTimestamp { ballot: Ballot::ZERO, closed: Timestamp::ZERO, through: Slot::new(1) },
+        };
+        8_000
+    ]);
+    for (gate, rounds) in [(Gate::Replication5, 3), (Gate::Replication6, 100)] {
+        let (a, mut b) = (start(1, 5).await, start(2, 5).await);
+        [&a, &b].iter().for_each(|node| node.version.learn(gate.version()).unwrap());
+        introduce(&[&a, &b]);
+        send(&a, 2, message(0)).await;
+        receive(&mut b, 1).await;
+        let mut has_overtaken = false;
+        for _ in 0..rounds {
+            for _ in 0..16 {
+                send(&a, 2, heavy.clone()).await;
+            }
+            send(&a, 2, PeerMessage::Beat(Default::default())).await;
+            has_overtaken = !receive(&mut b, 17).await[16].is_urgent();
+            if has_overtaken {
+                break;
+            }
+        }
+        assert_eq!(has_overtaken, gate == Gate::Replication6);
+    }
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn messages_arrive_in_order_in_both_directions() {
     let (mut a, mut b) = (start(1, 5).await, start(2, 5).await);

@@ -1,4 +1,5 @@
-//! The streams to one peer: one that always stands, and one for snapshots while there are any.
+//! The streams to one peer: a main one that always stands, one for snapshots while there are any, and one for urgent
+//! messages once the main one has carried bulk data.
 //!
 //! ```text
 //!   dialling --connected, Hello--> streaming --broken or closed--> backing off --> dialling
@@ -46,13 +47,25 @@ const ADMITTED_AFTER: Duration = CONFIRM_WITHIN.saturating_mul(3);
 /// The stream of snapshots ends after this time without a message. Their senders give up sooner.
 const SNAPSHOTS_IDLE: Duration = Duration::from_secs(90);
 
+/// A heavier message is bulk data, behind which no urgent one should wait.
+const BULK_BYTES: usize = 128 << 10;
+
+/// The pause after a failed dial of the urgent stream.
+const URGENT_PAUSE: Duration = Duration::from_secs(1);
+
 /// The state that the streams to one address share with the transport.
 pub(super) struct Route {
     transport: Weak<GrpcTransport>,
     peer: NodeId,
     pub(super) address: String,
     pub(super) queue: Arc<SendQueue>,
+    /// The socket that carries the beats, and so always has traffic.
     pub(super) socket: Arc<StreamSocket>,
+    urgent: Arc<SendQueue>,
+    /// True once the peer has answered the urgent stream, and until the main one ends.
+    has_urgent: AtomicBool,
+    /// Tells that the main stream has been given bulk data.
+    bulk: Notify,
     snapshots: Arc<SendQueue>,
     /// `None` without a stream of snapshots. Otherwise `true` if it was used since the last look.
     snapshots_used: Mutex<Option<bool>>,
@@ -73,16 +86,21 @@ impl Route {
         address: String,
         delay: Duration,
     ) -> Arc<Route> {
-        let (queue, snapshots) = (Arc::new(SendQueue::new()), Arc::new(SendQueue::new()));
-        queue.set_delay(delay);
-        snapshots.set_delay(delay);
+        let delayed = || {
+            let queue = Arc::new(SendQueue::new());
+            queue.set_delay(delay);
+            queue
+        };
         Arc::new(Route {
             transport,
             peer,
             address,
-            queue,
+            queue: delayed(),
             socket: Arc::default(),
-            snapshots,
+            urgent: delayed(),
+            has_urgent: AtomicBool::new(false),
+            bulk: Notify::new(),
+            snapshots: delayed(),
             snapshots_used: Mutex::default(),
             process: watch::Sender::new(None),
             is_up: AtomicBool::new(false),
@@ -126,6 +144,8 @@ impl Route {
             };
             self.is_up.store(false, Ordering::Release);
             self.socket.release();
+            self.has_urgent.store(false, Ordering::Release);
+            self.urgent.close();
             let Some(streamed) = streamed else { return };
             self.queue.close();
             match streamed {
@@ -156,12 +176,53 @@ impl Route {
         let (process, answers) = self.open(channel, hello, &self.queue, self.queue.open()).await?;
         self.process.send_replace(Some(process));
         self.is_up.store(true, Ordering::Release);
-        let mut ending = std::pin::pin!(end_of(answers));
+        let mut ending = std::pin::pin!(async {
+            tokio::select! {
+                biased;
+                ended = end_of(answers) => ended,
+                () = self.stream_urgent(via) => Ok(()),
+            }
+        });
         if let Ok(ended) = timeout(ADMITTED_AFTER, &mut ending).await {
             return ended;
         }
         dial::succeeded(&self.address);
         ending.await
+    }
+
+    /// Queues a message for the stream that suits it. Needs `Gate::Replication6`.
+    pub(super) fn send(&self, message: PeerMessage) -> Result<(), SendError> {
+        if message.is_urgent() && self.has_urgent.load(Ordering::Acquire) {
+            return self.urgent.push(message);
+        }
+        if message.weight() > BULK_BYTES {
+            self.bulk.notify_one();
+        }
+        self.queue.push(message)
+    }
+
+    /// Opens the urgent stream after the first bulk data, and returns when it breaks. The main stream then ends too,
+    /// because it has no beats by which to notice a lost machine.
+    ///
+    /// The urgent stream is never given up, because a beat that overtakes another wakes the resting groups.
+    async fn stream_urgent(&self, via: Option<NodeId>) {
+        self.bulk.notified().await;
+        let answers = loop {
+            match self.open_urgent(via).await {
+                Ok(answers) => break answers,
+                Err(error) => tracing::debug!(peer = self.peer.get(), %error, "no connection for beats"),
+            }
+            sleep(URGENT_PAUSE).await;
+        };
+        self.has_urgent.store(true, Ordering::Release);
+        // The peer tells a refusal on the main stream too.
+        end_of(answers).await.ok();
+    }
+
+    async fn open_urgent(&self, via: Option<NodeId>) -> Result<Streaming<proto::Frame>, DialError> {
+        let (channel, hello) = self.dial(via, Some(&self.socket)).await?;
+        let hello = proto::Hello { aside: true, ..hello };
+        Ok(self.open(channel, hello, &self.urgent, self.urgent.open()).await?.1)
     }
 
     /// Queues an offer or a chunk. They take a connection of their own, where they hold up no call and no answer.
@@ -186,7 +247,7 @@ impl Route {
         let via = *detours.borrow_and_update();
         let streaming = async {
             let (channel, hello) = self.dial(via, None).await?;
-            let hello = proto::Hello { snapshots: true, ..hello };
+            let hello = proto::Hello { aside: true, ..hello };
             let (_, answers) = self.open(channel, hello, &self.snapshots, epoch).await?;
             end_of(answers).await
         };

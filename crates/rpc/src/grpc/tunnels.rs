@@ -31,7 +31,8 @@ use super::{CONNECT_TIMEOUT, GrpcTransport, UNACKNOWLEDGED};
 use crate::dial;
 use crate::security::{GRPC_PROTOCOL, Security};
 
-/// A pair of nodes needs four: a stream and a connection for administration in each direction. Snapshots take one more.
+/// A pair of nodes needs four: a stream and a connection for administration in each direction. Snapshots take one more,
+/// and so do beats beside bulk data.
 pub(super) const TUNNELS_MAX: usize = 128;
 
 const BUFFER_BYTES: usize = 32 << 10;
