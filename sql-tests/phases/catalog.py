@@ -158,6 +158,10 @@ def scripts(server: Path) -> Iterator[Phase]:
 
     # A release cannot vary its thresholds, so this takes the demo build.
     yield Phase("all variants", DRILLS, 'make variants A="--port $port"', 1, minutes_max=600)
+    # Without the variant, a load that this machine can bear keeps to the first loop.
+    large = "MERIDIAN_CORES=32 MERIDIAN_VARIANTS=plain,only=FILL_IN_ORDER"
+    faults = f"{large} make t PROFILE=demo T='sql-tests/tests faults::' A=--test-threads=2"
+    yield Phase("faults with 32 cores", DRILLS, faults, ALL_CORES, minutes_max=180)
     yield drill("the hunt's plan for operators", f"{replay}/operators.json", 0.8)
     yield drill("the hunt's long plan for alterations", f"{replay}/alterations-long.json", 0.8)
     yield drill("the hunt's plan for archives", f"{replay}/archives.json", 1)

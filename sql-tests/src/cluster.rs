@@ -160,6 +160,8 @@ impl Cluster {
     pub async fn start_limited(name: &str, open_files: u32) -> Cluster {
         let mut cluster = Self::processes(new_folder(name), None, None);
         cluster.open_files = Some(open_files);
+        // Each core takes some of the files.
+        cluster.environment.push(("MERIDIAN_CORES", "2".into()));
         cluster.begin(true).await;
         cluster
     }

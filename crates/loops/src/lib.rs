@@ -25,6 +25,7 @@ use std::sync::{Arc, OnceLock};
 use std::task::{Context, Poll};
 use std::time::{Duration, Instant};
 
+use meridian_tuning::shortcut;
 use parking_lot::Mutex;
 use tokio::runtime::{Builder, Handle, Runtime};
 use tokio::sync::Notify;
@@ -34,6 +35,11 @@ pub use permanent::spawn_permanent;
 /// A loop's load is measured over this time. The timer also keeps the runtime's next deadline near: a statement that
 /// sets an earlier one costs a system call.
 const WINDOW: Duration = Duration::from_millis(50);
+
+shortcut! {
+    /// Tasks fill the loops in order. Otherwise they are dealt out and stay, so a light load uses all loops.
+    const FILL_IN_ORDER;
+}
 
 static LOOPS: OnceLock<Vec<Loop>> = OnceLock::new();
 
@@ -135,10 +141,20 @@ fn loads() -> Vec<u32> {
     loops().iter().map(|this| this.load.load(Relaxed)).collect()
 }
 
+/// The loop for a new task; `None` in a process without loops.
+fn place() -> Option<usize> {
+    static DEALT: AtomicUsize = AtomicUsize::new(0);
+    if FILL_IN_ORDER.is_allowed() {
+        balance::place(&loads())
+    } else {
+        DEALT.fetch_add(1, Relaxed).checked_rem(loops().len())
+    }
+}
+
 /// Runs a long-lived task on whichever loop has room for it.
 pub fn spawn(task: impl Future<Output = ()> + Send + 'static) {
     let task = Box::pin(task);
-    match balance::place(&loads()) {
+    match place() {
         Some(index) => loops()[index].adopt(task),
         None => drop(tokio::spawn(task)),
     }
@@ -147,7 +163,7 @@ pub fn spawn(task: impl Future<Output = ()> + Send + 'static) {
 /// Moves the calling task, which must come from [`spawn`], to `threads`, or with `None` back to a loop. Does nothing in
 /// a process without loops.
 pub async fn move_to(threads: Option<Handle>) {
-    let Some(index) = balance::place(&loads()) else { return };
+    let Some(index) = place() else { return };
     let mut wish = Some(threads.map_or(Home::Loop(index), Home::Threads));
     // No waker is needed, because the new home polls the task at once.
     poll_fn(|_| match wish.take() {
@@ -224,7 +240,7 @@ impl Loop {
             let slept = self.sleep.lock().total;
             let active = self.active.swap(0, Relaxed);
             self.load.store(if active == 0 { 0 } else { usage.load(slept) }, Relaxed);
-            let shift = balance::shift(&loads(), index, active);
+            let shift = balance::shift(&loads(), index, active).filter(|_| FILL_IN_ORDER.is_allowed());
             if let Some(shift) = shift {
                 self.target.store(shift.to, Relaxed);
                 // Other loops must not count on the same room.
