@@ -15,6 +15,10 @@ const ASSUMED: u64 = 2 << 30;
 /// The kernel is asked at most this often. In between, the allocator's count tells the change.
 const MEASURE_EVERY: Duration = Duration::from_millis(20);
 
+/// A measurement may have the allocator collect, which takes longer on a larger heap. The next one waits for so many
+/// times the processor time of the last.
+const REST_FACTOR: u32 = 20;
+
 /// Caches grow with the memory beyond this. Below it, statements need the room more.
 const CACHES_GROW_FROM: usize = 4 << 30;
 
@@ -57,14 +61,15 @@ pub(crate) fn resident() -> Option<usize> {
 #[derive(Debug)]
 pub(crate) struct Gauge {
     node: Weak<Node>,
-    measured: Mutex<Option<Instant>>,
+    /// The earliest time of the next measurement.
+    due: Mutex<Instant>,
     /// The resident bytes less the allocator's count, at the last measurement.
     offset: AtomicIsize,
 }
 
 impl Gauge {
     pub(crate) fn new(node: Weak<Node>) -> Self {
-        Gauge { node, measured: Mutex::new(None), offset: AtomicIsize::new(0) }
+        Gauge { node, due: Mutex::new(Instant::now()), offset: AtomicIsize::new(0) }
     }
 
     fn measure(&self) -> Option<()> {
@@ -87,11 +92,13 @@ impl ProcessMemory for Gauge {
     }
 
     fn used(&self) -> usize {
-        if let Some(mut measured) = self.measured.try_lock()
-            && measured.is_none_or(|at| at.elapsed() >= MEASURE_EVERY)
+        if let Some(mut due) = self.due.try_lock()
+            && Instant::now() >= *due
         {
+            let began = meridian_kernel::thread_time();
             self.measure();
-            *measured = Some(Instant::now());
+            let spent = meridian_kernel::thread_time().saturating_sub(began);
+            *due = Instant::now() + MEASURE_EVERY.max(spent * REST_FACTOR);
         }
         (meridian_budget::process_bytes() + self.offset.load(Ordering::Relaxed)).max(0).unsigned_abs()
     }

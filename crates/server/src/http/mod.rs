@@ -180,7 +180,11 @@ async fn metrics(State(pages): State<Arc<Pages>>) -> Response {
             let latencies =
                 pages.sessions.get().map(|sessions| sessions.services().latencies()).unwrap_or_default();
             let status = metrics::render(&status, pages.peers.addresses().len());
-            let engines = pages.folder.upgrade().map(|folder| [folder.log.metrics(), folder.data.metrics()]);
+            // RocksDB walks its whole cache for these, which would hold up this thread's other tasks.
+            let folder = pages.folder.clone();
+            let measure =
+                move || folder.upgrade().map(|folder| [folder.log.metrics(), folder.data.metrics()]);
+            let engines = tokio::task::spawn_blocking(measure).await.ok().flatten();
             let member = pages.site.member();
             let node = member.as_ref().map(|member| &*member.node);
             let status = status + &memory::metrics(engines.as_slice().as_flattened(), node);
