@@ -157,7 +157,12 @@ impl Pace {
     /// The factor by which a job multiplies its readers, writes or tasks here, so that it uses a large machine. It is 1
     /// under a throttle, because each lane rests by itself.
     pub(crate) fn lanes(&self) -> usize {
-        let threads = self.0.threads.as_ref().filter(|_| !self.is_throttled());
+        if self.is_throttled() { 1 } else { self.scale() }
+    }
+
+    /// How many times the bulk work of a small machine this node can do at once.
+    pub fn scale(&self) -> usize {
+        let threads = self.0.threads.as_ref();
         threads.map_or(1, |threads| (threads.metrics().num_workers() / THREADS_PER_LANE).clamp(1, LANES_MAX))
     }
 

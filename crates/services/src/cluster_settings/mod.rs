@@ -268,7 +268,13 @@ impl ClusterSettings {
 
     /// How many bytes a node sends in a second to replicas that are new.
     pub fn copy_rate(&self) -> u64 {
-        self.bytes(COPY_RATE)
+        self.rate(COPY_RATE)
+    }
+
+    /// The bytes a second of bulk work. A default grows with the node's cores; a value that is set holds as it is.
+    fn rate(&self, name: &str) -> u64 {
+        let is_set = self.values.read().known.contains_key(name);
+        self.bytes(name) * if is_set { 1 } else { self.pace.scale() as u64 }
     }
 
     fn bytes(&self, name: &str) -> u64 {
@@ -360,7 +366,7 @@ impl ClusterSettings {
             );
         }
         self.pace.set(self.duration(REST));
-        self.pace.set_backup_rate(self.bytes(BACKUP_RATE));
+        self.pace.set_backup_rate(self.rate(BACKUP_RATE));
         self.pace.cap_all_backup_tasks(self.values.read().known.contains_key(BACKUP_RATE));
         if let Value::Count(rows) = self.parsed(SMALL_TABLE_ROWS) {
             self.pace.set_small_table_rows(usize::try_from(rows).unwrap_or_default());
