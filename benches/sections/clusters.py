@@ -16,8 +16,6 @@ from .section import Rows, Section, Size, Text, paragraph, table, turns_of
 CENTRAL, THREE, NINE = "3 nodes, at the leader", "spread over 3 nodes", "spread over 9 nodes"
 # A hundred nodes of 32 cores, at 70 % load.
 NODES, CORES = 100, 2240
-# Decision 114 has its parts, as benches/serial_share.py finds them.
-SERIAL_SHARE = 0.18
 
 
 def load(cluster: Meridian, size: Size, nodes: int = 3) -> None:
@@ -83,20 +81,18 @@ def show_spread(size: Size, rows: Rows) -> Text:
         return f"{float(f'{cores * 1e6 / microseconds:.2g}'):,.0f}"
 
     select, update = rows[NINE][1], rows[NINE][5]
-    serial = update * SERIAL_SHARE
     three, nine = (rows[name][5] / rows[CENTRAL][5] for name in (THREE, NINE))
     result = f"{three:.1f} times the processor time at the leader on three nodes, {nine:.1f} on nine"
     bounds: list[list[str | float]] = [
         ["selects by key", f"{CORES:,} cores", select, a_second(CORES, select)],
         ["simple-update", f"{CORES:,} cores", update, a_second(CORES, update)],
-        ["the same", f"the serial part of {NODES} nodes", serial, a_second(NODES, serial)],
     ]
     return Text(
         [
             paragraph(f"{turns_of(size)} A spread update takes {result}."),
             selects_and_updates(rows),
             paragraph(f"On paper, {NODES} nodes of 32 cores have {CORES:,} cores to spend at 70 % load. With the costs "
-                      f"of nine nodes, and a serial share of {SERIAL_SHARE * 100:.0f} %, they reach these bounds:"),
+                      "of nine nodes, they reach these bounds:"),
             table(["work", "bound", "cost of one, µs", "a second"], bounds),
         ],
     )
