@@ -15,13 +15,25 @@ returns() { # N
     echo "    machine $1 is settled after $((SECONDS - began)) s"
 }
 
-# The machine's clocks stop too, and its kernel reports nothing.
+# The machine stands still while its clocks count on. Its clients wait, and get its first answers.
+stall() { # N
+    signal_machine STOP "$1"
+    others_serve "$1"
+    signal_machine CONT "$1"
+    returns "$1"
+}
+
+# The machine's clocks stop too, and its kernel reports nothing. No node can know of that before it hears from the others, so
+# its clients are held off for the 3 s in which docs/operate/clocks.md allows stale rows.
 pause() { # N
     local end=$((SECONDS + 30))
+    near ip rule add iif lo to "10.0.0.$1" blackhole
     guest monitor "$1" stop
     others_serve "$1"
     while ((SECONDS < end)); do sleep 1; done
     guest monitor "$1" cont
+    sleep 3
+    near ip rule delete iif lo to "10.0.0.$1" blackhole
     returns "$1"
 }
 

@@ -15,6 +15,7 @@ machines=(1 2 3)
 say() { echo "$SECONDS s: $*"; }
 guest() { "$scripts/guest" "$@"; }
 on() { guest on "$@"; }
+signal_machine() { kill "-$1" "$(cat "$GUESTS/run/guest$2.pid")"; } # signal, N
 
 # The workstation's programs run in the guests' network. `$program` is the binary of the package that it has.
 near() { guest near timeout --foreground 900 "$@"; }
@@ -41,7 +42,7 @@ clock_offset() { local before=$EPOCHSECONDS; echo $(($(on "$1" date +%s) - befor
 has_wrong_clock() { # N, seconds
     local error=$(($(clock_offset "$1") - $2))
     ((-5 < error && error < 30)) || { echo "the clock of machine $1 is $error s from where it was put" >&2; return 1; }
-    on "$1" '! pgrep "chronyd|ntpd|systemd-timesyn"'
+    on "$1" '! ps -e -o comm= | grep -E "chronyd|ntpd|timesyn"'
 }
 
 # An emulated machine gets the right time at each boot, so a unit moves it before the node starts.
@@ -72,7 +73,7 @@ end_others() {
     for file in *.pid; do [ ! -e "$file" ] || kill -9 "$(cat "$file")" 2>/dev/null || true; done
     if [ "$status" != 0 ]; then
         for n in "${machines[@]}"; do
-            guest monitor "$n" cont &>/dev/null && save_journal "$n" || true
+            { signal_machine CONT "$n" && guest monitor "$n" cont; } &>/dev/null && save_journal "$n" || true
         done
     fi
     guest down

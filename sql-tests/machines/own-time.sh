@@ -1,4 +1,5 @@
-# Three machines without a time daemon become a cluster by the guide. Each is paused, cut off and rebooted, and one is replaced.
+# Three machines without a time daemon become a cluster by the guide. Each is stalled, paused, cut off and rebooted, and
+# one is replaced.
 
 # The seconds by which each clock is ahead. Machine 4 takes the place of 1, which moves the median forward by minutes.
 offsets=([1]=-240 [2]=0 [3]=300 [4]=420)
@@ -31,6 +32,8 @@ patiently machines_keep_time
 
 begin_work
 for n in 1 2 3; do
+    checked stall $n
+    has_wrong_clock $n "${offsets[n]}"
     checked pause $n
     checked cut_off $n
     checked restart_machine $n
