@@ -5,7 +5,7 @@ prepare() { # N
     put_package "$1" "$package"
     # The workstation is the only source of time in this network.
     sed 's/^pool [^ ]*/server 10.0.0.254/' deploy/chrony.conf | on "$1" 'cat >/etc/chrony/chrony.conf'
-    on "$1" 'mkdir /var/backups/meridian && systemctl restart chrony && systemctl -q enable --now chrony-wait'
+    on "$1" 'mkdir /var/backups/meridian && systemctl restart chrony && systemctl enable --now chrony-wait'
 }
 
 upgrade() {
