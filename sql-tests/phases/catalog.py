@@ -95,6 +95,13 @@ def machines(name: str, earlier: str, server: Path) -> Phase:
     return needing("guests", Phase(name, DRILLS, command, ALL_CORES, programs=programs, reads=[*SCRIPTS, "docs"]))
 
 
+def engines(name: str, part: str, server: Path) -> Phase:
+    """A part of the drill that runs real container engines on an emulated machine."""
+    command = f"sql-tests/drills/engines ../shared {part}"
+    programs, reads = [server, SHARED / "guests"], [*SCRIPTS, "docs/operate/kubernetes.md"]
+    return needing("guests", Phase(name, DRILLS, command, ALL_CORES, programs=programs, reads=reads))
+
+
 def scripts(server: Path) -> Iterator[Phase]:
     """A check is left to `make drills` unless it says `in_ci`."""
 
@@ -246,6 +253,10 @@ def scripts(server: Path) -> Iterator[Phase]:
     yield drill("Compose", "compose", ALL_CORES)
     yield drill("Kubernetes", "kubernetes", ALL_CORES)
     yield drill("the Helm chart", "helm", ALL_CORES)
+    from_manifest = 'helm "$(sql-tests/release-before)"'
+    yield drill("the upgrade of 0.5's manifest", from_manifest, ALL_CORES, after=["build of 0.5"])
+    yield engines("the image under Docker", "docker", server)
+    yield engines("the chart under a kubelet", "kubelet", server)
     yield machines("three machines without a time daemon", "", server)
     released = '"$(dirname "$(sql-tests/release-before --release)")"/meridian_*.deb'
     yield machines("the package's upgrade on three machines", released, server)
