@@ -316,6 +316,12 @@ pub trait Cluster: Send + Sync {
         Err(KvError::Unavailable { detail: "nodes run no sent statements here".into() })
     }
 
+    /// Like [`Cluster::call_session`], for a draw from a sequence. It takes the caller's link to the holder, if one is
+    /// open.
+    async fn draw(&self, holder: NodeId, message: bytes::Bytes) -> Result<bytes::Bytes, KvError> {
+        self.call_session(holder, message).await
+    }
+
     /// Shards that are asked for anything, with how much.
     async fn hot_ranges(&self) -> Result<Vec<HotRange>, KvError>;
 

@@ -535,6 +535,13 @@ impl Cluster for ClusterAdmin {
         Ok(self.nodes.run_fragment(node, FragmentRequest::of_statement(message)).await?.output)
     }
 
+    async fn draw(&self, holder: NodeId, message: Bytes) -> Result<Bytes, KvError> {
+        let Some(answer) = self.gateway.core.client.draw(holder, &message) else {
+            return self.call_session(holder, message).await;
+        };
+        answer.await.map_err(|_| KvError::Unavailable { detail: format!("the link to node {holder} broke") })
+    }
+
     async fn hot_ranges(&self) -> Result<Vec<HotRange>, KvError> {
         let range = |(node, status): (NodeId, ReplicaStatus)| {
             let (work, shard) = (status.work, status.descriptor);

@@ -352,8 +352,24 @@ impl Member {
                 self.join(first, shutdown).await?;
                 self.joined.send_replace(Some(Ok(())));
             }
-            Ok(self.open_sessions(shutdown))
+            let sessions = self.open_sessions(shutdown);
+            self.answer_draws(&sessions);
+            Ok(sessions)
         })
+    }
+
+    /// Lets the sequences answer the draws that come on the node's links.
+    fn answer_draws(&self, sessions: &SessionFactory) {
+        let services = Arc::downgrade(sessions.services());
+        self.node.set_draw_handler(Box::new(
+            move |message: bytes::Bytes| -> BoxFuture<'static, bytes::Bytes> {
+                let services = services.upgrade();
+                Box::pin(async move {
+                    let Some(services) = services else { return bytes::Bytes::new() };
+                    services.serve_draw(message).await
+                })
+            },
+        ));
     }
 
     /// Returns once the node serves strict transactions too.

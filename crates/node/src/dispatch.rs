@@ -178,6 +178,15 @@ impl<'a> Dispatch<'a> {
                     self.close_here(group, result);
                 }
             }
+            PeerMessage::Draw { id, message } => {
+                let inner = Arc::downgrade(self.inner);
+                self.inner.peers.on_draw(message, move |message| {
+                    if let Some(inner) = inner.upgrade() {
+                        inner.peers.send(from, PeerMessage::Drawn { id, message });
+                    }
+                });
+            }
+            PeerMessage::Drawn { id, message } => self.inner.peers.on_drawn(id, message),
             PeerMessage::Cancel { id } => self.cancel(from, id),
             PeerMessage::Closed(groups) => {
                 for group in groups {

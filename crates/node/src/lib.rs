@@ -78,6 +78,7 @@ pub use local::{LocalNetwork, LocalTransport};
 pub use meridian_kernel::{give_way, give_way_as};
 pub use meridian_truetime::{Source, SourceSet};
 pub use node::{Node, NodeConfig, NodeOptions};
+pub use peers::draws::DrawHandler;
 pub use peers::marks::{has_drawn, heard_marks};
 #[cfg(feature = "planted-bugs")]
 pub use planted::Planted;

@@ -3,6 +3,7 @@
 use std::ops::Range;
 use std::sync::Arc;
 
+use bytes::Bytes;
 use meridian_rpc::admin::NodeAddress;
 use meridian_rpc::peer::{PeerHandler, TURNS_MAX, Transport};
 use meridian_rpc::{Call, ShardClient, SortedFile};
@@ -10,7 +11,7 @@ use meridian_shard::{Input, LockStatus, ReplicaStatus, Request, ShardDescriptor,
 use meridian_storage::{Durability, Engine, PAGE_ROWS_MIN, Space, StorageError, WriteBatch};
 use meridian_tuning::tunable;
 use meridian_types::{Duration, GroupId, Key, KeyVersion, NodeId, SortedKeyValues, Span, Timestamp, TxnId};
-use tokio::sync::mpsc;
+use tokio::sync::{mpsc, oneshot};
 
 use crate::actions::Work;
 use crate::clock::NodeClock;
@@ -19,6 +20,7 @@ use crate::disk::log_store::LogState;
 use crate::dispatch::{Dispatch, Handler};
 use crate::driver::Driver;
 use crate::inner::Inner;
+use crate::peers::draws::DrawHandler;
 use crate::peers::traces::Traces;
 use crate::replicas::RecoveryHandler;
 use crate::replicas::cell::Cell;
@@ -205,6 +207,14 @@ impl Node {
     /// When it was set before.
     pub fn set_recovery_handler(&self, handler: Arc<dyn RecoveryHandler>) {
         self.inner.replicas.set_recovery_handler(handler);
+    }
+
+    /// Who answers other nodes' draws from sequences. Only the first call counts.
+    ///
+    /// # Panics
+    /// Outside of a runtime.
+    pub fn set_draw_handler(&self, handler: DrawHandler) {
+        self.inner.peers.set_draw_handler(handler);
     }
 
     /// The address book, complete.
@@ -558,6 +568,10 @@ impl ShardClient for Node {
 
     fn call_tied(&self, node: NodeId, request: Request, tie: meridian_rpc::Tie) -> Call {
         self.inner.peers.call_tied(node, request, tie)
+    }
+
+    fn draw(&self, holder: NodeId, message: &Bytes) -> Option<oneshot::Receiver<Bytes>> {
+        self.inner.peers.draw(holder, message)
     }
 
     fn cancel_dropped(&self, node: NodeId, group: GroupId) {

@@ -85,6 +85,12 @@ pub trait ShardClient: Send + Sync {
         self.call(node, tie.group, request)
     }
 
+    /// Sends a draw to the holder of a sequence, over this loop's link. `None`, and nothing is sent, if there is no
+    /// such link or the cluster's version forbids it. The channel closes if the link breaks.
+    fn draw(&self, _holder: NodeId, _message: &Bytes) -> Option<oneshot::Receiver<Bytes>> {
+        None
+    }
+
     /// Cancels at once the reads at this replica whose [`Call`] was dropped. Otherwise that takes up to a second.
     fn cancel_dropped(&self, _node: NodeId, _group: GroupId) {}
 

@@ -160,6 +160,20 @@ pub enum PeerMessage {
         /// The answer.
         result: Result<Response, ShardError>,
     },
+    /// Asks the holder of a sequence for values. It is sent only on a call link. Needs `Gate::Replication6`.
+    Draw {
+        /// Names the answer, as for any call.
+        id: u64,
+        /// Only the sequences of the two nodes read it.
+        message: Bytes,
+    },
+    /// The answer to a draw.
+    Drawn {
+        /// Of which.
+        id: u64,
+        /// Empty if the node gives no values.
+        message: Bytes,
+    },
     /// Nobody waits for this call any more.
     Cancel {
         /// Which.
@@ -253,6 +267,7 @@ impl PeerMessage {
                 PeerMessage::SnapshotChunk { rows, .. } => {
                     rows.iter().map(|r| r.key.len() + r.value.len() + 16).sum()
                 }
+                PeerMessage::Draw { message, .. } | PeerMessage::Drawn { message, .. } => message.len(),
                 PeerMessage::Repair(message) => message.weight(),
                 PeerMessage::Copy(message) => message.weight(),
                 PeerMessage::Closed(groups) => groups.len() * 32,
@@ -299,7 +314,9 @@ impl PeerMessage {
     /// For the messages of a caller: the lane that they take.
     pub fn calling_lane(&self) -> Option<Lane> {
         match self {
-            PeerMessage::Call(ShardCall { id, .. }) | PeerMessage::Cancel { id } => Some(Lane::of_call(*id)),
+            PeerMessage::Call(ShardCall { id, .. })
+            | PeerMessage::Draw { id, .. }
+            | PeerMessage::Cancel { id } => Some(Lane::of_call(*id)),
             PeerMessage::Calls(parts) => parts.first().map(|part| Lane::of_call(part.id)),
             _ => None,
         }
@@ -318,7 +335,10 @@ impl PeerMessage {
     /// True for what must not be dropped because a queue is full: it is bounded by what the receiver asked for itself,
     /// and it would wait for it in vain.
     pub fn is_answer(&self) -> bool {
-        matches!(self, PeerMessage::Answer { .. } | PeerMessage::SnapshotReply { .. })
+        matches!(
+            self,
+            PeerMessage::Answer { .. } | PeerMessage::Drawn { .. } | PeerMessage::SnapshotReply { .. }
+        )
     }
 }
 
@@ -345,7 +365,8 @@ fn writes_weight(writes: &[Write]) -> usize {
     writes.iter().map(|w| 16 + w.key.as_bytes().len() + w.value.as_ref().map_or(0, Bytes::len)).sum()
 }
 
-pub(crate) fn request_weight(request: &Request) -> usize {
+/// About how many bytes a request's keys and values take.
+pub fn request_weight(request: &Request) -> usize {
     match request {
         Request::Stage { writes, .. }
         | Request::Hide { writes, .. }
@@ -434,8 +455,8 @@ pub fn current_turn() -> Option<usize> {
 
 /// The connections of a transport that the node's own threads drive. One thread at a time flushes and serves for a turn.
 pub trait Links: Send + Sync {
-    /// The lane for a call of this thread.
-    fn lane_to(&self, peer: NodeId, request: &Request) -> Lane;
+    /// The lane for a call of this thread, which [weighs](request_weight) so many bytes.
+    fn lane_to(&self, peer: NodeId, bytes: usize) -> Lane;
 
     /// The number of log links to a peer: the greater number of turns, or one below `Gate::Replication4`.
     fn log_links(&self, peer: NodeId) -> usize;

@@ -13,7 +13,7 @@ use meridian_rpc::peer::{
     GroupClosed, Lane, Mark, PeerHandler, PeerMessage, SendError, SnapshotRow, Transport, share_of,
 };
 use meridian_rpc::*;
-use meridian_shard::{ClosedTimestamp, LockStatus, Request};
+use meridian_shard::{ClosedTimestamp, LockStatus};
 use meridian_types::{Ballot, ClusterId, ClusterVersion, Gate, GroupId, NodeId, Slot, Timestamp};
 use tokio::net::TcpListener;
 use tokio::sync::mpsc;
@@ -482,8 +482,8 @@ fn an_idle_call_link_is_closed_unless_an_answer_is_awaited() {
             node.transport.set_peers(&[a.address.clone(), b.address.clone()]);
             node.transport.open_links(1, &[Arc::new(Poller::new().unwrap())]).unwrap()
         });
-        let (peer, request) = (b.address.node, Request::CloseTimestamp { at: Timestamp::ZERO });
-        let takes_link = || near.lane_to(peer, &request) != Lane::STREAM;
+        let peer = b.address.node;
+        let takes_link = || near.lane_to(peer, 0) != Lane::STREAM;
         for _ in 0..2 {
             while !takes_link() {
                 tokio::time::sleep(Duration::from_millis(5)).await;

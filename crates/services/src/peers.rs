@@ -40,6 +40,17 @@ impl Request {
     }
 }
 
+impl crate::Services {
+    /// Answers a message of [`Cluster::draw`](meridian_kv_api::Cluster::draw) that came on a link. A malformed one gets
+    /// no values.
+    pub async fn serve_draw(&self, message: Bytes) -> Bytes {
+        match Envelope::decode(message).ok().and_then(|envelope| envelope.request) {
+            Some(Request::Sequence(request)) => self.sequences.serve(request).await.into(),
+            _ => Bytes::new(),
+        }
+    }
+}
+
 /// `true` for a message to the holder of a sequence. The simulation carries these in all its worlds.
 pub fn is_about_sequence(message: &[u8]) -> bool {
     matches!(Envelope::decode(message), Ok(Envelope { request: Some(Request::Sequence(_)) }))

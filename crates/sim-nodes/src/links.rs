@@ -12,7 +12,6 @@ use std::ops::ControlFlow;
 use std::sync::Arc;
 
 use meridian_rpc::peer::{Lane, Links, PeerHandler, PeerMessage, SendError, TURNS_MAX, share_of};
-use meridian_shard::Request;
 use meridian_types::{Gate, NodeId};
 use rand::Rng;
 
@@ -113,7 +112,9 @@ impl State {
         let key = match (&message, message.calling_lane(), group) {
             (.., Some(group)) => log_key(from, to, share_of(group, self.log_links(from, to))),
             (_, Some(lane), _) => (from, to, Purpose::Calls(lane)),
-            (PeerMessage::Answer { id, .. }, ..) => (to, from, Purpose::Calls(Lane::of_call(*id))),
+            (PeerMessage::Answer { id, .. } | PeerMessage::Drawn { id, .. }, ..) => {
+                (to, from, Purpose::Calls(Lane::of_call(*id)))
+            }
             _ => return ControlFlow::Continue(message),
         };
         let Some(link) = self.all_links.open.get_mut(&key) else {
@@ -239,7 +240,7 @@ pub(crate) struct NodeLinks {
 }
 
 impl Links for NodeLinks {
-    fn lane_to(&self, peer: NodeId, _: &Request) -> Lane {
+    fn lane_to(&self, peer: NodeId, _bytes: usize) -> Lane {
         let mut state = self.network.state.lock();
         let lane = Lane::of_call(state.rng.random_range(0..=CALL_LANES));
         let key = (self.node, peer, Purpose::Calls(lane));

@@ -1,5 +1,6 @@
 //! Calls and replication take links of their own, and find them again after a crash.
 
+use std::sync::atomic::{AtomicI64, Ordering};
 use std::time::Duration;
 
 use meridian_sql_tests::{Cluster, ClusterKind, connect, eventually};
@@ -34,6 +35,41 @@ async fn links_open_again_after_a_crash() {
     cluster.restart(1);
     cluster.wait_ready(1).await;
     until_links_carry(&cluster).await;
+}
+
+/// Draws at each node in turn, until most rounds have used a link. Each value must follow the one before it.
+async fn until_draws_take_links(cluster: &Cluster, last: &AtomicI64) {
+    const ROUNDS: usize = 200;
+    let calls =
+        || (0..3).map(|node| cluster.metric(node, "meridian_link_calls_total").unwrap_or(0)).sum::<usize>();
+    eventually("links carry draws", Duration::from_secs(120), || async {
+        let mut clients = Vec::new();
+        for node in 0..3 {
+            let Ok(client) = connect(&cluster.url(node)).await else { return false };
+            clients.push(client);
+        }
+        let before = calls();
+        for client in clients.iter().cycle().take(3 * ROUNDS) {
+            let Ok(row) = client.query_one("SELECT nextval('ids')", &[]).await else { return false };
+            let value = row.get::<_, i64>(0);
+            assert!(last.swap(value, Ordering::Relaxed) < value, "O-1: {value} is out of order");
+        }
+        calls() >= before + ROUNDS
+    })
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn draws_take_links_and_stay_in_order_across_a_crash() {
+    let mut cluster = Cluster::start(ClusterKind::Processes, "draws").await;
+    let client = connect(&cluster.url(0)).await.unwrap();
+    client.batch_execute("CREATE SEQUENCE ids").await.unwrap();
+    let last = AtomicI64::new(0);
+    until_draws_take_links(&cluster, &last).await;
+    cluster.kill(0);
+    cluster.restart(0);
+    cluster.wait_ready(0).await;
+    until_draws_take_links(&cluster, &last).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -7,6 +7,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use bytes::Bytes;
 use meridian_rpc::CallError;
 use meridian_rpc::peer::Lane;
 use meridian_shard::{Request, RequestId, Response};
@@ -30,6 +31,8 @@ pub(super) enum OnReply {
     Tell(oneshot::Sender<Result<Response, CallError>>),
     /// Feed it to this group as a closed timestamp.
     Close(GroupId),
+    /// Pass it to the caller that waits for values of a sequence.
+    Draw(oneshot::Sender<Bytes>),
 }
 
 /// A call to another node.
@@ -47,7 +50,11 @@ impl Outgoing {
 
     /// True if the caller has stopped waiting.
     pub(super) fn is_forgotten(&self) -> bool {
-        matches!(&self.then, OnReply::Tell(sender) if sender.is_closed())
+        match &self.then {
+            OnReply::Tell(sender) => sender.is_closed(),
+            OnReply::Draw(sender) => sender.is_closed(),
+            OnReply::Close(_) => false,
+        }
     }
 }
 
@@ -88,9 +95,18 @@ impl Calls {
             *count += 1;
             lane = *pinned;
         }
+        self.insert(lane, Outgoing { node, then, was_seen: false, pin })
+    }
+
+    /// Registers a draw, which belongs to no transaction, and returns its id.
+    pub(super) fn begin_draw(&self, node: NodeId, lane: Lane, caller: oneshot::Sender<Bytes>) -> u64 {
+        self.insert(lane, Outgoing { node, then: OnReply::Draw(caller), was_seen: false, pin: None })
+    }
+
+    fn insert(&self, lane: Lane, call: Outgoing) -> u64 {
         let (id, calls) = &mut *self.lanes[lane.index()].outgoing.lock();
         *id = id.wrapping_add(Lane::COUNT as u64);
-        calls.insert(*id, Outgoing { node, then, was_seen: false, pin });
+        calls.insert(*id, call);
         *id
     }
 

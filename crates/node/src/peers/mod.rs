@@ -4,6 +4,7 @@
 
 mod calls;
 pub(crate) mod contacts;
+pub(crate) mod draws;
 pub(crate) mod link_health;
 pub(crate) mod marks;
 pub(crate) mod regions;
@@ -16,7 +17,8 @@ use std::sync::{Arc, OnceLock};
 use meridian_paxos::Envelope;
 use meridian_rpc::admin::NodeAddress;
 use meridian_rpc::peer::{
-    GroupClosed, Lane, Links, PeerMessage, SendError, ShardCall, Transport, current_turn, share_of,
+    GroupClosed, Lane, Links, PeerMessage, SendError, ShardCall, Transport, current_turn, request_weight,
+    share_of,
 };
 use meridian_rpc::{Call, CallError, Tie};
 use meridian_shard::{Request, RequestId, Response, ShardError};
@@ -28,6 +30,7 @@ use tokio::sync::oneshot;
 
 use self::calls::{Calls, OnReply};
 use self::contacts::Contacts;
+use self::draws::Holder;
 use self::link_health::LinkHealth;
 use self::marks::Marks;
 use self::regions::Regions;
@@ -53,6 +56,7 @@ pub(crate) struct Peers {
     /// The address book without this node.
     others: Mutex<Vec<NodeId>>,
     calls: Calls,
+    holder: OnceLock<Holder>,
     contacts: Contacts,
     regions: Regions,
     round_trips: RoundTrips,
@@ -84,6 +88,7 @@ impl Peers {
             driver: driver.clone(),
             others: Mutex::default(),
             calls: Calls::new(config.seed),
+            holder: OnceLock::new(),
             contacts: Contacts::default(),
             regions: Regions::default(),
             round_trips: RoundTrips::default(),
@@ -215,7 +220,7 @@ impl Peers {
 
     /// The lane of this thread's calls.
     pub(crate) fn lane_to(&self, node: NodeId, request: &Request) -> Lane {
-        self.links().map_or(Lane::STREAM, |links| links.lane_to(node, request))
+        self.links().map_or(Lane::STREAM, |links| links.lane_to(node, request_weight(request)))
     }
 
     /// Registers a call before it is sent, since its answer may arrive before the sending returns. It takes `lane`
@@ -287,6 +292,7 @@ impl Peers {
             // The caller may have stopped waiting.
             OnReply::Tell(sender) => drop(sender.send(answer.map_err(Into::into))),
             OnReply::Close(group) => return Some((group, answer)),
+            OnReply::Draw(_) => {}
         }
         None
     }

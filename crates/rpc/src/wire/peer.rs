@@ -308,6 +308,8 @@ impl From<PeerMessage> for proto::PeerMessage {
             PeerMessage::Started { gateway, number } => {
                 K::Started(p::Started { gateway: gateway.get(), number })
             }
+            PeerMessage::Draw { id, message } => K::Draw(p::Draw { id, message }),
+            PeerMessage::Drawn { id, message } => K::Drawn(p::Draw { id, message }),
             PeerMessage::Cancel { id } => K::Cancel(id),
             PeerMessage::Closed(groups) => K::Closed(p::Closed { groups: each(groups) }),
             PeerMessage::Beat(beat) => K::Beat(beat.into()),
@@ -370,6 +372,8 @@ impl TryFrom<proto::PeerMessage> for PeerMessage {
             K::Started(s) => {
                 PeerMessage::Started { gateway: meridian_types::NodeId::new(s.gateway), number: s.number }
             }
+            K::Draw(d) => PeerMessage::Draw { id: d.id, message: d.message },
+            K::Drawn(d) => PeerMessage::Drawn { id: d.id, message: d.message },
             K::Cancel(id) => PeerMessage::Cancel { id },
             K::Closed(c) => PeerMessage::Closed(all(c.groups)?),
             K::Beat(b) => PeerMessage::Beat(b.try_into()?),

@@ -368,6 +368,8 @@ fn peer_messages() -> Vec<PeerMessage> {
     let group = GroupId::new(6);
     let mut all = vec![
         PeerMessage::Cancel { id: u64::MAX },
+        PeerMessage::Draw { id: 65, message: Bytes::from_static(b"draw") },
+        PeerMessage::Drawn { id: 65, message: Bytes::new() },
         PeerMessage::Closed(vec![]),
         PeerMessage::Closed(vec![GroupClosed { group, closed }]),
         PeerMessage::Beat(Beat::default()),

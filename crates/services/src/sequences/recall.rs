@@ -29,11 +29,18 @@ impl Pools {
         let geography = self.kv.geography();
         let patience = if matches!(question, Question::Recall(_)) { RECALL_WITHIN } else { LEASE };
         let within = patience + geography.round_trip(node).unwrap_or_default();
+        let is_draw = matches!(question, Question::Draw(_));
         let request =
             crate::peers::Request::Sequence(Request { counter: counter.0, question: Some(question) });
         // The cluster would count the trip as that of a sent statement.
         let (wait, hop) = (geography.is_abroad(node).then(Wait::begin).flatten(), Hop::begin_if(true));
-        let call = trips::unmetered(self.cluster.call_session(node, request.into_bytes()));
+        let message = request.into_bytes();
+        let call = trips::unmetered(async {
+            match is_draw {
+                true => self.cluster.draw(node, message).await,
+                false => self.cluster.call_session(node, message).await,
+            }
+        });
         let answer = tokio::time::timeout(within, call).await;
         hop.end();
         if let Some(wait) = wait {

@@ -3,7 +3,7 @@
 //! | messages | connection | read and written by |
 //! |---|---|---|
 //! | Paxos, closed timestamps | a *log link* for each turn of the node that has more | one turn at each end |
-//! | a loop's calls, and their answers | one *call link* from the loop to each peer | that loop, and a loop of the peer |
+//! | a loop's calls, draws and answers | one *call link* from it to each peer | that loop, and a loop of the peer |
 //! | all others | the gRPC stream | the threads of replication |
 //!
 //! A link is dialled when it is first wanted. Until it stands, and below [`Gate::Replication3`], its messages take the
@@ -25,7 +25,6 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use meridian_kernel::Poller;
-use meridian_shard::Request;
 use meridian_tuning::{shortcut, tunable};
 use meridian_types::{ClusterVersion, Gate, NodeId, ReadMostly};
 use parking_lot::{Mutex, RwLock};
@@ -34,9 +33,7 @@ pub(crate) use self::handshake::{MAGIC, Socket};
 use self::handshake::{OPEN_WITHIN, Purpose};
 use self::link::{Flushed, Link};
 use super::{GrpcTransport, probing, tunnels};
-use crate::peer::{
-    Lane, Links, PeerHandler, PeerMessage, SendError, TURNS_MAX, current_turn, request_weight, share_of,
-};
+use crate::peer::{Lane, Links, PeerHandler, PeerMessage, SendError, TURNS_MAX, current_turn, share_of};
 
 shortcut! {
     /// A loop's calls take its own link instead of the stream.
@@ -161,7 +158,9 @@ impl TcpLinks {
         let group = message.log_group();
         let role = match (&message, message.calling_lane(), group) {
             (_, Some(lane), _) => Role::Calling(lane),
-            (PeerMessage::Answer { id, .. }, ..) => Role::Serving(Lane::of_call(*id)),
+            (PeerMessage::Answer { id, .. } | PeerMessage::Drawn { id, .. }, ..) => {
+                Role::Serving(Lane::of_call(*id))
+            }
             (.., Some(group)) => Role::Log(share_of(group, self.log_links(to)) as u8),
             _ => return ControlFlow::Continue(message),
         };
@@ -325,9 +324,9 @@ impl TcpLinks {
 }
 
 impl Links for Arc<TcpLinks> {
-    fn lane_to(&self, peer: NodeId, request: &Request) -> Lane {
+    fn lane_to(&self, peer: NodeId, bytes: usize) -> Lane {
         let Some(index) = meridian_loops::current()
-            .filter(|_| !CALL_BYTES_MAX.is_exceeded_by(request_weight(request)) && CALL_LINKS.is_allowed())
+            .filter(|_| !CALL_BYTES_MAX.is_exceeded_by(bytes) && CALL_LINKS.is_allowed())
         else {
             return Lane::STREAM;
         };
