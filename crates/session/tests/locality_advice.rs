@@ -192,6 +192,26 @@ async fn a_published_table_keeps_its_replica_identity() {
 }
 
 #[tokio::test]
+async fn a_drained_member_is_searched_by_its_index_and_not_in_every_tenant() {
+    let world = World::new().await;
+    let mut session = world.session().await;
+    for sql in [
+        "create table accounts (id int primary key)",
+        "create table outbox (account int, id int unique, body text, primary key (account, id))
+         interleave in accounts",
+        "insert into accounts select generate_series(1, 2000)",
+        "analyze",
+    ] {
+        run(&mut session, sql).await;
+    }
+    assert_eq!(run(&mut session, FAMILIES).await, ["accounts outbox"]);
+    for query in ["where id = 4", "where id in (4, 5, 6)", "order by id limit 1 for update skip locked"] {
+        let plan = run_block(&mut session, &format!("explain select * from outbox {query}")).await;
+        assert!(plan.contains("outbox_id_key"), "{query}: {plan}");
+    }
+}
+
+#[tokio::test]
 async fn a_role_gets_advice_for_its_own_tables() {
     let schema = format!(
         "{RAILS}; create user eve; create schema eve authorization eve; set role eve;

@@ -300,6 +300,13 @@ impl Lowerer<'_> {
         if demand.must_sort && order.is_none() {
             cost += sort_cost(rows);
         }
+        // A scan of a family's member visits every tenant, however few of them have entries.
+        if let Some(family) = index.family
+            && matches!(spans.spans, Spans::All)
+        {
+            let empty = (self.est.tenants(family) - rows).max(0.0);
+            cost += empty * cost::EMPTY_DIRECTORY * read_rows / rows;
+        }
         // Break ties in favour of the primary index, which holds whole rows.
         if !primary {
             cost += 0.5;

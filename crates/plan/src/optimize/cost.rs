@@ -22,6 +22,8 @@ const SCATTERED: f64 = 100.0;
 const FEW_FETCHES: f64 = 16_384.0;
 /// A larger table is not expected in the page cache.
 const CACHED_ROWS_MAX: f64 = 1e7;
+/// Passing the directory of a tenant that has no entry for the scan.
+pub(crate) const EMPTY_DIRECTORY: f64 = 4.0;
 /// Sorting a row, times the logarithm of their number.
 pub(crate) const SORT: f64 = 0.25;
 /// Asking other nodes and waiting for the answer, once.

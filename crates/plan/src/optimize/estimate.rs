@@ -3,7 +3,7 @@
 //! Where ANALYZE has looked, tables have their counts and columns their statistics; otherwise a table is taken to be large
 //! enough for an index to be worth using.
 
-use meridian_catalog::{CatalogSnapshot, TableDesc};
+use meridian_catalog::{CatalogSnapshot, Family, TableDesc};
 use meridian_datum::Datum;
 
 use super::join_order::said_by_all_arms;
@@ -33,6 +33,13 @@ impl Estimator<'_> {
     pub(crate) fn table_rows(&self, table: &TableDesc) -> f64 {
         let rows = self.snapshot.statistics(table.id).map_or(UNKNOWN_ROWS, |s| s.rows.max(1.0));
         if self.guide.walked.contains(&table.id) { rows.min(crate::batched::BATCH_ROWS) } else { rows }
+    }
+
+    /// The tenants of a family: the rows of its largest table whose key is the tenant. Zero until ANALYZE has seen one.
+    pub(crate) fn tenants(&self, family: Family) -> f64 {
+        let members = self.snapshot.family_tables(family.id);
+        let roots = members.filter(|table| table.primary.columns.len() == family.tenant_columns);
+        roots.filter_map(|root| self.snapshot.statistics(root.id)).map(|known| known.rows).fold(0.0, f64::max)
     }
 
     /// Rows that an operator yields.
