@@ -1,5 +1,6 @@
 """Meridian alone: the cost of more nodes, of more shards and of encryption, and the pause of a failover."""
 
+import itertools
 import random
 import statistics
 import time
@@ -16,6 +17,13 @@ from .section import Rows, Section, Size, Text, paragraph, table, turns_of
 CENTRAL, THREE, NINE = "3 nodes, at the leader", "spread over 3 nodes", "spread over 9 nodes"
 # A hundred nodes of 32 cores, at 70 % load.
 NODES, CORES = 100, 2240
+BEAT = "UPDATE beat SET n = n + 1 WHERE id = 1"
+# What a client repeats while the leader is killed: its words on the page, and its statement.
+INTERRUPTED = {
+    "pauses": ("Writes", BEAT),
+    "inserts": ("Inserts with a serial key", "INSERT INTO event DEFAULT VALUES"),
+    "reads": ("Reads of a table that nobody writes", "SELECT n FROM beat WHERE id = 1"),
+}
 
 
 def load(cluster: Meridian, size: Size, nodes: int = 3) -> None:
@@ -129,42 +137,52 @@ def show_encryption(size: Size, rows: Rows) -> Text:
     return Text([paragraph(turns_of(size)), table(["TPC-B, 8 clients", "tps", "CPU µs"], lines)])
 
 
-def pause_after_kill(cluster: Meridian) -> float:
-    """The seconds from kill -9 of a busy leader until a client of another node has committed again."""
+def pause_after_kill(cluster: Meridian, statement: str) -> float:
+    """The longest pause of a client of another node, in seconds, after kill -9 of the node that leads all shards."""
     cluster.lead_at_first_node()
     with psycopg.connect(cluster.urls[1], autocommit=True) as db:
-        write = partial(db.execute, "UPDATE beat SET n = n + 1 WHERE id = 1")
         # A leader counts as busy after 2 s. The kill falls at any point of its lease.
         kill_at = time.monotonic() + 4 + random.random()
         while time.monotonic() < kill_at:
-            write()
+            db.execute(statement)
         cluster.end("node0")
-        write()
-        return time.monotonic() - kill_at
+        # The leases of a sequence and of the schema may run out after the first answer.
+        answers = [kill_at]
+        while answers[-1] < kill_at + 4:
+            db.execute(statement)
+            answers.append(time.monotonic())
+        return max(later - earlier for earlier, later in itertools.pairwise(answers))
 
 
-def measure_failover(size: Size, port: int) -> Rows:
+def pauses_of(size: Size, port: int, statements: dict[str, str]) -> Rows:
     with Meridian(port) as cluster:
         start(cluster, 3)
         sql(cluster.urls[0], "SET CLUSTER SETTING leaders.follow_clients = off",
-            "CREATE TABLE beat (id int PRIMARY KEY, n int)", "INSERT INTO beat VALUES (1, 0)")
-        pauses = []
-        for _ in range(size.turns):
-            pauses.append(pause_after_kill(cluster))
-            cluster.start_node(0)
-            cluster.await_nodes(3)
-        return {"pauses": pauses}
+            "CREATE TABLE beat (id int PRIMARY KEY, n int)", "INSERT INTO beat VALUES (1, 0)",
+            "CREATE TABLE event (id bigserial PRIMARY KEY)")
+        rows: Rows = {name: [] for name in statements}
+        for name, statement in statements.items():
+            for _ in range(size.turns):
+                rows[name].append(pause_after_kill(cluster, statement))
+                cluster.start_node(0)
+                cluster.await_nodes(3)
+        return rows
+
+
+def measure_failover(size: Size, port: int) -> Rows:
+    return pauses_of(size, port, {name: statement for name, (_, statement) in INTERRUPTED.items()})
 
 
 def show_failover(_: Size, rows: Rows) -> Text:
-    pauses = rows["pauses"]
-    median = f"{statistics.median(pauses):.1f} s"
-    return Text(
-        [paragraph(f"Writes pause for {median} (the median of {len(pauses)} kills), and {max(pauses):.1f} s at most.")],
+    sentences = (
+        f"{INTERRUPTED[name][0]} pause for {statistics.median(pauses):.1f} s (the median of {len(pauses)} kills), "
+        f"and {max(pauses):.1f} s at most."
+        for name, pauses in rows.items()
     )
+    return Text([paragraph(" ".join(sentences))])
 
 
 SPREAD = Section(measure_spread, show_spread)
-FAILOVER = Section(measure_failover, show_failover)
+FAILOVER = Section(measure_failover, show_failover, patience=3)
 SHARDS = Section(measure_shards, show_shards, "docs/operate/placement.md")
 ENCRYPTION = Section(measure_encryption, show_encryption, "docs/operate/encryption.md")

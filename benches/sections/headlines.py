@@ -10,7 +10,7 @@ from servers.group import Group, load_pgbench, pgbench, sql
 from servers.meridian import HTTP, SQL, Meridian
 
 from . import families
-from .clusters import measure_failover
+from .clusters import BEAT, pauses_of
 from .contest import contest, start
 from .scale import BY_HAND
 from .section import Rows, Section, Size, Text, paragraph, table
@@ -85,7 +85,7 @@ def shop(size: Size, port: int) -> Rows:
 
 
 def measure(size: Size, port: int) -> Rows:
-    return {"tpcb": tpcb(size, port), **shop(size, port + 50), **measure_failover(size, port)}
+    return {"tpcb": tpcb(size, port), **shop(size, port + 50), **pauses_of(size, port, {"pauses": BEAT})}
 
 
 def show(size: Size, rows: Rows) -> Text:
