@@ -13,7 +13,7 @@ use crate::datum::Datum;
 use crate::error::{Result, SqlError};
 use crate::func::{FunctionDef, ScalarFn, Ty, def};
 use crate::row_id;
-use crate::types::{TypeCategory, TypeInfo};
+use crate::types::{DataType, TypeCategory, TypeInfo};
 
 pub(crate) static TID: PlainType = PlainType {
     info: TypeInfo {
@@ -45,6 +45,7 @@ pub(crate) static TID: PlainType = PlainType {
 };
 
 pub(super) const T: Ty = Ty::Plain(&TID);
+const TIDS: Ty = Ty::PlainArray(&TID);
 
 /// The first block of wide values.
 pub(super) const WIDE: u64 = 1 << 63;
@@ -219,6 +220,17 @@ pub(super) fn cut(left: Place, right: Place) -> Result<Ordering> {
     order(beside(left, right), beside(right, left))
 }
 
+/// Like [`cut`], but it never fails. A value inside a page may be a row's, which ORDER BY puts before the wide ones. If
+/// the table has only wide rows, that value can only be a bound, and the rows lie before it.
+fn rank(left: &Datum, right: &Datum, only_wide: &Datum) -> Datum {
+    if left.is_null() || right.is_null() {
+        return Datum::Null;
+    }
+    let [left, right] = [left, right].map(|value| parts(expect_plain(value).bytes()));
+    let inside = if only_wide.expect_bool() == Some(true) { right.cmp(&left) } else { left.cmp(&right) };
+    Datum::Int(cut(left, right).unwrap_or(inside) as i64)
+}
+
 /// The number of blocks in each series.
 pub(super) const NEGATIVE: i64 = 1 << 31;
 
@@ -269,6 +281,13 @@ pub(super) const FUNCTIONS: &[FunctionDef] = &[
         let [left, right] = [0, 1].map(|at| parts(expect_plain(&a[at]).bytes()));
         cut(left, right).map(|order| Datum::Int(order as i64))
     }),
+    def("meridian_tid_rank", &[T, T, Ty::Bool], Ty::Int4, |_, a| Ok(rank(&a[0], &a[1], &a[2]))),
+    // ANY and ALL of an empty array have an answer for NULL too.
+    def("meridian_tid_ranks", &[TIDS, T, Ty::Bool], Ty::Int4Array, |_, a| {
+        let Datum::Array(bounds) = &a[0] else { return Ok(Datum::Null) };
+        Ok(Datum::Array(bounds.mapped(DataType::Int4, |bound| rank(bound, &a[1], &a[2])).into()))
+    })
+    .on_null(),
     def("meridian_short_ctid_key", &[T], Ty::Int8, |_, a| Ok(Datum::Int(key_of(&a[0], SHORT)))),
     def("meridian_short_row_ctid", &[Ty::Int8], T, |_, a| Ok(of_row_id(&a[0], SHORT))),
     def("meridian_short_row_ctid_key", &[T], Ty::Int8, |_, a| Ok(Datum::Int(row_id_of(&a[0], SHORT)))),

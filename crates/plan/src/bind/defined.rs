@@ -52,7 +52,10 @@ impl Binder<'_> {
         }
         let types: Vec<DataType> = operands.iter().map(Expr::ty).collect();
         match super::operator::built_in(function.symbol, &types) {
-            Ok(operator) => self.call(operator, operands, at).map(Some),
+            Ok(operator) => {
+                let call = self.call(operator, operands, at)?;
+                self.ranked_by_pages(call, None).map(Some)
+            }
             Err(_) => Ok(None),
         }
     }

@@ -397,6 +397,10 @@ impl Binder<'_> {
             Ok(function) if name == "set_limit" && self.has_function(function.def) => {
                 self.set_limit(args, at)
             }
+            Ok(function) if name == super::system_column::TID_COMPARE => {
+                let call = self.call(function, args, at)?;
+                self.ranked_by_pages(call, None)
+            }
             Ok(function) => self.call(function, args, at),
             Err(e) => {
                 if let Some(call) = self.spanner_function(name, &args, at)? {

@@ -692,7 +692,8 @@ impl Binder<'_> {
             let to = DataType::array(function.arg_types[1].clone());
             array = self.coerce(array, &to, CastContext::Implicit, at)?;
         }
-        Ok(Expr::AnyAll { all, function: Arc::new(function), left: Box::new(left), array: Box::new(array) })
+        let (function, left, array) = (Arc::new(function), Box::new(left), Box::new(array));
+        self.ranked_by_pages(Expr::AnyAll { all, function, left, array }, None)
     }
 }
 

@@ -212,6 +212,7 @@ impl Binder<'_> {
                 ties.push(self.operator("=", own.clone(), Expr::column(c.col, c.ty.clone()), at)?);
             }
             let part = self.call(function, vec![own, Expr::column(c.col, c.ty.clone())], at)?;
+            let part = self.ranked_by_pages(part, Some(&l))?;
             is_equality &= !part.any(&mut |e| crate::collated::is_keyed(e));
             crate::collated::unlabel(&mut l);
             typed_left.push(l);

@@ -15,7 +15,10 @@ use std::sync::Arc;
 
 use meridian_catalog::{CatalogSnapshot, ObjectId, TableDesc, TableId, virtual_tables};
 use meridian_datum::plain::KeyShape;
-use meridian_datum::{CastContext, DataType, Datum, EvalContext, Result, lookup_function, parse_text};
+use meridian_datum::{
+    CastContext, DataType, Datum, EvalContext, ResolvedFunction, Result, lookup_function, lookup_operator,
+    parse_text,
+};
 use meridian_types::Gate;
 
 use super::Binder;
@@ -32,6 +35,8 @@ const OLD_CTID: &str = "meridian_ctid";
 const OLD_ROW_CTID: &str = "meridian_row_ctid";
 /// Compares for `>=` and `<`, from cluster version 6 on.
 pub(crate) const TID_CUT: &str = "meridian_tid_cut";
+const TID_RANK: &str = "meridian_tid_rank";
+pub(super) const TID_COMPARE: &str = "bttidcmp";
 pub(super) const ROW_VERSION: &str = "meridian_row_version";
 pub(super) const MARKED_VERSION: &str = "meridian_marked_version";
 const XMAX: &str = "xmax";
@@ -72,6 +77,12 @@ pub(crate) fn key_of_ctid(e: &Expr) -> Option<(KeyShape, &Expr)> {
         _ => return None,
     };
     Some((shape, args.first()?))
+}
+
+/// `true` for `<`, `<=`, `>` and `>=` on `tid`.
+fn orders_tids(function: &ResolvedFunction) -> bool {
+    matches!(function.def.name, "<" | "<=" | ">" | ">=")
+        && matches!(&function.arg_types[0], ty @ DataType::Plain(_) if ty.info().name == "tid")
 }
 
 /// Whether stored rows have a column of this name without a definition.
@@ -155,8 +166,7 @@ impl Binder<'_> {
     /// order of ORDER BY.
     pub(super) fn by_pages(&mut self, comparison: Expr, at: u32) -> Result<Expr> {
         if let Expr::Call { function, args } = &comparison
-            && matches!(function.def.name, "<" | "<=" | ">" | ">=")
-            && matches!(&function.arg_types[0], ty @ DataType::Plain(_) if ty.info().name == "tid")
+            && orders_tids(function)
             && !args.iter().all(is_ctid)
         {
             self.draft.ranged_ctids.extend(args.iter().filter(|arg| is_ctid(arg)).cloned());
@@ -173,6 +183,43 @@ impl Binder<'_> {
             return self.operator(symbol, order, Expr::Const(Datum::Int(0), DataType::Int4), at);
         }
         Ok(comparison)
+    }
+
+    /// The same for ANY, ALL, `bttidcmp` and the operators' functions. These never fail, because programs also use them
+    /// to go through a table with both kinds of rows. `outer` is the left operand of a comparison with a subquery.
+    pub(super) fn ranked_by_pages(&mut self, comparison: Expr, outer: Option<&Expr>) -> Result<Expr> {
+        let (function, left, right) = match &comparison {
+            Expr::Call { function, args } if args.len() == 2 => (function, &args[0], &args[1]),
+            Expr::AnyAll { function, left, array, .. } => (function, &**left, &**array),
+            _ => return Ok(comparison),
+        };
+        let symbol = function.def.name;
+        // An index must find its older entries again, and a definition must read back as the same tree.
+        let is_kept = self.nesting.in_definition || self.findings.is_some();
+        if !(orders_tids(function) || symbol == TID_COMPARE)
+            || is_kept
+            || (is_ctid(left) && is_ctid(right))
+            || !self.ctx.snapshot.has(Gate::Sql6)
+        {
+            return Ok(comparison);
+        }
+        let ctid = [outer.unwrap_or(left), right].into_iter().find(|operand| is_ctid(operand));
+        self.draft.ranged_ctids.extend(ctid.cloned());
+        let only_wide = Expr::bool(matches!(ctid.and_then(key_of_ctid), Some((KeyShape::Wide, _))));
+        if symbol == TID_COMPARE {
+            return call(TID_RANK, vec![left.clone(), right.clone(), only_wide]);
+        }
+        // `left < right` holds if `right` ranks above `left`, that is if 0 is less than that rank.
+        let function = Arc::new(lookup_operator(symbol, Some(&DataType::Int4), &DataType::Int4)?);
+        let zero = Expr::Const(Datum::Int(0), DataType::Int4);
+        let args = vec![right.clone(), left.clone(), only_wide];
+        Ok(match &comparison {
+            Expr::AnyAll { all, .. } => {
+                let array = Box::new(call("meridian_tid_ranks", args)?);
+                Expr::AnyAll { all: *all, function, left: Box::new(zero), array }
+            }
+            _ => Expr::Call { function, args: vec![zero, call(TID_RANK, args)?] },
+        })
     }
 
     /// Prepares the input of a cast. Programs find a row's page as `(ctid::text::point)[0]`, which must be the page that
