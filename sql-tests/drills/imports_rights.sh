@@ -36,13 +36,16 @@ DROP VIEW pg_stat_archiver; DROP TEXT SEARCH CONFIGURATION dutch; DROP COLLATION
 CREATE COLLATION pg_catalog."de_DE" FROM "C"; ALTER COLLATION "da-x-icu" RENAME TO dansk;
 CREATE TABLE node (id int PRIMARY KEY, up int CONSTRAINT older REFERENCES node ON DELETE CASCADE);
 ALTER TABLE node ADD CONSTRAINT newer FOREIGN KEY (up) REFERENCES node;
+CREATE TABLE pair (a int, b int, UNIQUE (a, b),
+    CONSTRAINT straight FOREIGN KEY (a, b) REFERENCES pair (a, b) ON DELETE CASCADE);
+ALTER TABLE pair ADD CONSTRAINT reversed FOREIGN KEY (b, a) REFERENCES pair (b, a);
 SQL
 step 0 check "${given[@]}" --from "$tuned"
 says 'privileges of schema information_schema' "the grants on the system's pg_shadow" 'built-in type pg_user' \
     'built-in text search configuration dansk' 'on view information_schema.enabled_roles' \
     'removal of the built-in view pg_stat_archiver' 'removal of the built-in text search configuration dutch' \
     'removal of the built-in collation "fr-x-icu"' 'collation "de_DE", which lies in' 'built-in collation dansk' \
-    'order of the foreign keys older and newer'
+    'order of the foreign keys older and newer' 'order of the foreign keys straight and reversed'
 sql "$old" -c 'DROP DATABASE tuned WITH (FORCE)'
 step 0 start "${given[@]}"
 is_true "$copy" "SELECT pg_has_role('app', 'old_chief', 'MEMBER') AND NOT pg_has_role('app', 'chief', 'MEMBER')"

@@ -99,7 +99,7 @@ fn queries(major: u32) -> Vec<String> {
         "SELECT format('the order of the foreign keys %I and %I on table %s, which act differently on the same columns',
                        a.conname, b.conname, a.conrelid::regclass)
          FROM pg_constraint a JOIN pg_constraint b
-           ON (a.conrelid, a.confrelid, a.conkey, a.confkey) = (b.conrelid, b.confrelid, b.conkey, b.confkey)
+           ON (a.conrelid, a.confrelid) = (b.conrelid, b.confrelid) AND a.conkey @> b.conkey AND a.conkey <@ b.conkey
          WHERE a.contype = 'f' AND a.conparentid = 0 AND b.conparentid = 0 AND a.oid < b.oid AND a.conname > b.conname
            AND (translate(a.confdeltype::text || a.confupdtype::text, 'r', 'a')
                 <> translate(b.confdeltype::text || b.confupdtype::text, 'r', 'a'))"
