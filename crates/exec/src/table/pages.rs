@@ -3,7 +3,7 @@
 //! Pages follow keys, so the outermost key of each [run](meridian_datum::plain::KeyRun) decides.
 
 use futures::future::try_join_all;
-use meridian_catalog::{Direction, Part, Privileges, TableDesc, TableId};
+use meridian_catalog::{CatalogSnapshot, Direction, TableDesc, TableId};
 use meridian_datum::plain::{KeyRun, KeyShape};
 use meridian_datum::{DataType, Datum, Result};
 use meridian_introspection::{CatalogFunction, PAGE_BYTES};
@@ -32,10 +32,9 @@ pub(crate) async fn relation_size(stmt: &Statement, args: &[Datum]) -> Result<Da
     else {
         return Ok(estimate);
     };
-    // The pages tell of the keys, so only a role that may read a `ctid` gets them. A partition's rows are read through
+    // The pages tell of the keys, so only a role that may read a `ctid` gets them. A table's rows are read through
     // the tables above it as well.
-    let above = catalog.partition_ancestors(table);
-    let tables: Vec<&TableDesc> = above.iter().map(|t| &***t).chain([&**table]).collect();
+    let tables = with_ancestors(catalog, table);
     let may_read = tables.iter().any(|through| reads_key(stmt, table, through));
     if !table.id.is_temporary() && (!may_read || catalog.is_elsewhere(table.id.0, session.database())) {
         return Ok(estimate);
@@ -55,6 +54,21 @@ pub(crate) async fn relation_size(stmt: &Statement, args: &[Datum]) -> Result<Da
     Ok(Datum::Int(bytes.max((pages * PAGE_BYTES) as i64)))
 }
 
+/// The table, and those of which it is a partition or an heir, directly or not.
+fn with_ancestors<'a>(catalog: &'a CatalogSnapshot, table: &'a TableDesc) -> Vec<&'a TableDesc> {
+    let mut found = vec![table];
+    let mut next = 0;
+    while let Some(below) = found.get(next).copied() {
+        next += 1;
+        for above in catalog.partitioned_parent(below).into_iter().chain(catalog.parents_of(below)) {
+            if found.iter().all(|known| known.id != above.id) {
+                found.push(above.as_ref());
+            }
+        }
+    }
+    found
+}
+
 /// `true` if the role may select the key of `table` from `through`, which is that table or one above it.
 fn reads_key(stmt: &Statement, table: &TableDesc, through: &TableDesc) -> bool {
     let (who, catalog) = (stmt.authority(), &*stmt.catalog);
@@ -62,8 +76,7 @@ fn reads_key(stmt: &Statement, table: &TableDesc, through: &TableDesc) -> bool {
         let own = through.column_by_name(&table.columns[ordinal].name);
         own.is_some_and(|(_, column)| who.may_read(catalog, through.id.into(), column.id))
     };
-    who.may(catalog, through.id.into(), Part::Whole).has(Privileges::SELECT)
-        || table.key_ordinals().into_iter().all(reads)
+    table.key_ordinals().into_iter().all(reads)
 }
 
 /// The `relpages` that ANALYZE notes, or -1 if an `int4` can't hold them. Every role sees them, so they give only the
