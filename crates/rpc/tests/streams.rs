@@ -15,7 +15,7 @@ use meridian_rpc::peer::{
 use meridian_rpc::*;
 use meridian_shard::{ClosedTimestamp, LockStatus};
 use meridian_types::{Ballot, ClusterId, ClusterVersion, Gate, GroupId, NodeId, Slot, Timestamp};
-use tokio::net::TcpListener;
+use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::mpsc;
 
 #[derive(Debug, PartialEq)]
@@ -247,16 +247,44 @@ async fn from_version_6_on_snapshots_hold_up_no_other_message() {
     }
 }
 
+fn bulk_data() -> PeerMessage {
+    let closed = ClosedTimestamp { ballot: Ballot::ZERO, closed: Timestamp::ZERO, through: Slot::new(1) };
+    PeerMessage::Closed(vec![GroupClosed { group: GroupId::new(1), closed }; 8_000])
+}
+
+/// A relay stands for a name that leads to the original at first, and then to its copy.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_copy_does_not_get_the_beats_of_its_original() {
+    let (sender, mut original, copy) = (start(1, 5).await, start(2, 5).await, start(2, 5).await);
+    for node in [&sender, &original, &copy] {
+        node.version.learn(Gate::Replication6.version()).unwrap();
+    }
+    let relay = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let name = relay.local_addr().unwrap().to_string();
+    let (mut next, later) = (original.address.address.clone(), copy.address.address.clone());
+    tokio::spawn(async move {
+        while let Ok((mut near, _)) = relay.accept().await {
+            let mut far = TcpStream::connect(std::mem::replace(&mut next, later.clone())).await.unwrap();
+            tokio::spawn(async move { tokio::io::copy_bidirectional(&mut near, &mut far).await.ok() });
+        }
+    });
+    for node in [&original, &copy] {
+        node.transport.set_peers(std::slice::from_ref(&sender.address));
+    }
+    sender.transport.set_peers(&[NodeAddress { address: name.clone(), ..original.address.clone() }]);
+    send(&sender, 2, bulk_data()).await;
+    receive(&mut original, 1).await;
+    while !dial::faults().iter().any(|(at, why)| *at == name && why.contains("a second process")) {
+        send(&sender, 2, PeerMessage::Beat(Default::default())).await;
+        tokio::time::timeout(Duration::from_secs(10), receive(&mut original, 1)).await.unwrap();
+        tokio::time::sleep(Duration::from_millis(50)).await;
+    }
+}
+
 /// The first bulk data opens the beats' connection, so a beat overtakes only in a later round.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn from_version_6_on_beats_overtake_bulk_data() {
-    let heavy = PeerMessage::Closed(vec![
-        GroupClosed {
-            group: GroupId::new(1),
-            closed: ClosedTimestamp { ballot: Ballot::ZERO, closed: Timestamp::ZERO, through: Slot::new(1) },
-        };
-        8_000
-    ]);
+    let heavy = bulk_data();
     for (gate, rounds) in [(Gate::Replication5, 3), (Gate::Replication6, 100)] {
         let (a, mut b) = (start(1, 5).await, start(2, 5).await);
         [&a, &b].iter().for_each(|node| node.version.learn(gate.version()).unwrap());

@@ -210,8 +210,11 @@ impl Route {
         let answers = loop {
             match self.open_urgent(via).await {
                 Ok(answers) => break answers,
-                Err(error) => tracing::debug!(peer = self.peer.get(), %error, "no connection for beats"),
+                Err(error) => {
+                    dial::failed(&self.address, &format!("no connection for beats: {}", error.reason()));
+                }
             }
+            self.urgent.close();
             sleep(URGENT_PAUSE).await;
         };
         self.has_urgent.store(true, Ordering::Release);
@@ -220,9 +223,11 @@ impl Route {
     }
 
     async fn open_urgent(&self, via: Option<NodeId>) -> Result<Streaming<proto::Frame>, DialError> {
-        let (channel, hello) = self.dial(via, Some(&self.socket)).await?;
-        let hello = proto::Hello { aside: true, ..hello };
-        Ok(self.open(channel, hello, &self.urgent, self.urgent.open()).await?.1)
+        let socket = Arc::new(StreamSocket::default());
+        let (channel, hello) = self.dial(via, Some(&socket)).await?;
+        let answers = self.open_aside(channel, hello, &self.urgent, self.urgent.open()).await?;
+        self.socket.take_from(&socket);
+        Ok(answers)
     }
 
     /// Queues an offer or a chunk. They take a connection of their own, where they hold up no call and no answer.
@@ -247,8 +252,7 @@ impl Route {
         let via = *detours.borrow_and_update();
         let streaming = async {
             let (channel, hello) = self.dial(via, None).await?;
-            let hello = proto::Hello { aside: true, ..hello };
-            let (_, answers) = self.open(channel, hello, &self.snapshots, epoch).await?;
+            let answers = self.open_aside(channel, hello, &self.snapshots, epoch).await?;
             end_of(answers).await
         };
         let idle = async {
@@ -300,6 +304,22 @@ impl Route {
         let process =
             response.metadata().get(PROCESS_FIELD).and_then(|field| field.to_str().ok()?.parse().ok());
         Ok((process.unwrap_or(0), response.into_inner()))
+    }
+
+    /// Begins a stream beside the main one, to the same process. The peer's name may also lead to a copy of it.
+    async fn open_aside(
+        &self,
+        channel: Channel,
+        hello: proto::Hello,
+        queue: &Arc<SendQueue>,
+        epoch: Epoch,
+    ) -> Result<Streaming<proto::Frame>, Status> {
+        let hello = proto::Hello { aside: true, ..hello };
+        let (process, answers) = self.open(channel, hello, queue, epoch).await?;
+        if !self.leads_to(process) {
+            return Err(Status::unavailable("a second process answers as this node"));
+        }
+        Ok(answers)
     }
 }
 

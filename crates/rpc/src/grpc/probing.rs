@@ -97,6 +97,12 @@ impl StreamSocket {
         *self.0.lock() = stream.as_fd().try_clone_to_owned().ok().map(|socket| (socket, 0));
     }
 
+    /// Watches the other's socket in place of its own.
+    pub(super) fn take_from(&self, other: &StreamSocket) {
+        let socket = other.0.lock().take();
+        *self.0.lock() = socket;
+    }
+
     /// Must follow the stream's end, because the copy keeps the connection open.
     pub(super) fn release(&self) {
         *self.0.lock() = None;
