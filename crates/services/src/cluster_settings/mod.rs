@@ -582,6 +582,17 @@ mod tests {
         assert_eq!(there.show(GC_TTL).unwrap(), "25h");
     }
 
+    #[test]
+    fn a_rate_follows_the_cores_until_it_is_set() {
+        let jobs =
+            tokio::runtime::Builder::new_multi_thread().worker_threads(16).enable_time().build().unwrap();
+        let large = ClusterSettings::new(Some(jobs.handle().clone()), Arc::default());
+        assert_eq!(ClusterSettings::default().copy_rate(), 32 << 20);
+        assert_eq!((large.copy_rate(), large.rate(BACKUP_RATE)), (128 << 20, 128 << 20));
+        jobs.block_on(async { large.set(&MemoryKv::new(), COPY_RATE, Some("32MB")).await.unwrap() });
+        assert_eq!((large.copy_rate(), large.rate(BACKUP_RATE)), (32 << 20, 128 << 20));
+    }
+
     #[tokio::test]
     async fn a_replica_that_lags_does_not_undo_a_setting() {
         let kv = MemoryKv::manual(Timestamp::ZERO + Duration::from_secs(60));
