@@ -100,8 +100,13 @@ impl Lowerer<'_> {
                 return self.table(g, conds, demand);
             }
             let sets = conds.iter().any(|c| c.may_set(self.snapshot));
+            // As in PostgreSQL, the bounds of an index scan are computed once, before any row makes a setting.
+            let bounds = if sets { self.best_search(g, conds, &demand)?.1 } else { Vec::new() };
+            let is_bound = |c: &Expr| {
+                conds.iter().enumerate().any(|(at, own)| bounds.contains(&at) && same_expr(own, c))
+            };
             if let Some([plain, calls]) =
-                conds.in_two_steps(|c| c.has_effects() || sets && c.follows_settings())
+                conds.in_two_steps(|c| c.has_effects() || sets && c.follows_settings() && !is_bound(c))
             {
                 return self.filter(&input.clone().filter(plain), &calls, demand);
             }
