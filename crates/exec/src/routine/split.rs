@@ -36,10 +36,14 @@ impl Postponed {
         // A cursor that locks its rows counts those that it skips before it makes any call.
         let may_reject = only_selects && !planned.cursors.keys.as_ref().is_some_and(|keys| keys.are_locked);
         let may_wait = |stage: &Stage| {
-            (may_reject || !stage.rejects()) && stage.exprs().iter().all(|e| can_wait(e, catalog))
+            // The query would read past a limit that waits, and lock rows that it never gives.
+            let locks_more = planned.locks_rows && matches!(stage, Stage::Limit { .. });
+            (may_reject || !stage.rejects())
+                && !locks_more
+                && stage.exprs().iter().all(|e| can_wait(e, catalog))
         };
         let with_has_effects = planned.ctes.iter().any(Plan::has_effects);
-        let (source, mut stages) = match peel(plan, params) {
+        let (source, mut stages) = match peel(plan, params, false) {
             Some(parts) if !with_has_effects && parts.1.iter().all(may_wait) => parts,
             _ if wanted == Wanted::AsFetched => calls_of_list(plan, with_has_effects, catalog)?,
             _ => return None,
@@ -81,18 +85,19 @@ impl Postponed {
 /// Makes stages of the lowest operator with effects and of those above it. `None` if one of them can't be a stage.
 ///
 /// Conditions keep their order behind those that stay, so none sees a row that a policy or a security barrier rejects.
-fn peel(plan: &Plan, params: &[Datum]) -> Option<Parts> {
+fn peel(plan: &Plan, params: &[Datum], is_limited: bool) -> Option<Parts> {
     if !plan.has_effects() {
         return Some((plan.clone(), Vec::new()));
     }
     match &plan.op {
         Operator::Project { input, exprs } => {
-            let (source, mut stages) = peel(input, params)?;
+            let (source, mut stages) = peel(input, params, is_limited)?;
             stages.push(Stage::Compute(exprs.clone()));
             Some((source, stages))
         }
-        Operator::Filter { input, condition } if input.has_effects() => {
-            let (source, mut stages) = peel(input, params)?;
+        // Under a LIMIT the conditions before the call wait too, because they may fail for a row behind the last.
+        Operator::Filter { input, condition } if is_limited || input.has_effects() => {
+            let (source, mut stages) = peel(input, params, is_limited)?;
             stages.extend(condition.conjuncts().iter().cloned().map(Stage::Test));
             Some((source, stages))
         }
@@ -109,7 +114,7 @@ fn peel(plan: &Plan, params: &[Datum]) -> Option<Parts> {
             Some((Plan { op: Operator::Scan(scan), types: plan.types.clone(), rows: plan.rows }, stages))
         }
         Operator::Limit { input, limit, offset } => {
-            let (source, mut stages) = peel(input, params)?;
+            let (source, mut stages) = peel(input, params, is_limited || limit.is_some())?;
             let skipped = count_of(offset.as_ref(), params, 0)?;
             let rejects = stages.iter().any(Stage::rejects);
             if skipped == 0 && !rejects {
