@@ -23,6 +23,11 @@ impl Readers {
         }
     }
 
+    /// `true` if no role has read rows, or no policy asks for the role.
+    pub fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
     /// Precedes a fetch by the present role of `stmt`.
     ///
     /// # Errors

@@ -75,7 +75,7 @@ pub fn parse_classes(list: &str) -> Option<u8> {
 }
 
 /// `true` for a setting whose change belongs to [`Class::Role`].
-pub(crate) fn switches_role(setting: &str) -> bool {
+pub fn switches_role(setting: &str) -> bool {
     ["role", "session_authorization"].iter().any(|name| name.eq_ignore_ascii_case(setting))
 }
 

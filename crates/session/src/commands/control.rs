@@ -12,11 +12,13 @@ use meridian_catalog::CatalogSnapshot;
 use meridian_datum::{DataType, Datum, SqlError, SqlState};
 use meridian_exec::Deferred;
 use meridian_plan::session::{Discard, Listening, SessionStatement, TransactionModes};
+use meridian_services::audit::switches_role;
 use meridian_services::modes::{Modes, isolation_name, isolation_of};
 use meridian_types::Timestamp;
 
 use crate::api::{CommandTag, Flow, ResultSink, Severity};
 use crate::client::Client;
+use crate::run::portal::Portal;
 use crate::run::portals::Portals;
 use crate::session::Session;
 use crate::temporary::Temporaries;
@@ -65,6 +67,13 @@ impl Session {
         let (describes, rows) = (call.describes, call.rows.as_ref());
         self.client.adopt_read_only(&mut self.txn);
         self.client.check_command_on_standby(&self.txn, statement)?;
+        // A write under the next role would read the rest of a cursor, which the first role could then not fetch.
+        if let SessionStatement::Set { name, .. } | SessionStatement::Reset(Some(name)) = statement
+            && switches_role(name)
+            && self.portals.any(Portal::reads_for_role)
+        {
+            Box::pin(self.materialize_cursors()).await?;
+        }
         let tag = match statement {
             SessionStatement::Empty => {
                 sink.empty_query();

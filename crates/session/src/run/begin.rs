@@ -134,11 +134,13 @@ impl Session {
     }
 
     /// Lets open cursors read their remaining rows before a statement that would change them: a write, and at READ
-    /// COMMITTED any statement, since it moves the snapshot.
+    /// COMMITTED any statement, since it moves the snapshot. A query with effects may switch the role.
     pub(super) async fn preserve_cursors(&mut self, next: &PlannedStatement) -> Result<(), SqlError> {
         let moves =
             self.txn.open().is_some_and(|t| t.attempt.kv.is_some() && t.attempt.reads == Reads::Statement);
-        if (moves || !next.is_read_only) && self.portals.any(Portal::has_pending_reads) {
+        if (moves || !next.is_read_only) && self.portals.any(Portal::has_pending_reads)
+            || next.has_effects && self.portals.any(Portal::reads_for_role)
+        {
             Box::pin(self.materialize_cursors()).await?;
         }
         Ok(())

@@ -193,6 +193,12 @@ impl Portal {
         running.is_reading() && (!is_snapshot || may_read_temporary())
     }
 
+    /// `true` if a policy has chosen its first rows for a role, and it must read the others before the role changes.
+    pub(crate) fn reads_for_role(&self) -> bool {
+        matches!(&self.state, PortalState::Running(running) if !running.readers.is_empty())
+            && self.has_pending_reads()
+    }
+
     /// Applies the end of the transaction. Returns `true` if the portal stays open.
     pub(crate) fn survives(&mut self, committed: bool) -> bool {
         self.unmoved = None;
