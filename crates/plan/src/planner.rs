@@ -172,6 +172,8 @@ pub struct PlannedValue {
     pub domain: Option<DataType>,
     /// For a `ROW(...)`, a type that has its fields.
     pub row: Option<DataType>,
+    /// It is written as a literal without a type, and has become a text.
+    pub is_literal: bool,
     /// What the role that runs it has to be allowed.
     pub needs: Needs,
     /// What the plan depends on.
@@ -209,11 +211,19 @@ pub fn plan_value(ctx: &PlanContext<'_>, statement: &ParsedStatement) -> Option<
             return Ok(None);
         }
         let row = binder.fields_of_row(&expr)?;
+        let is_literal = crate::bind::assignment::is_untyped_literal(e, &expr);
         expr = Lowerer::new(ctx.snapshot).expr_alone(&binder.with_own_collations(expr)?)?;
         let domain = binder.domain_of(e);
         parameters_to_columns(&mut expr);
         let mut effects = binder.finish().effects;
-        Ok(Some(PlannedValue { expr, domain, row, needs: effects.take_needs().into(), uses: effects.uses }))
+        Ok(Some(PlannedValue {
+            expr,
+            domain,
+            row,
+            is_literal,
+            needs: effects.take_needs().into(),
+            uses: effects.uses,
+        }))
     })
     .ok()
     .flatten()

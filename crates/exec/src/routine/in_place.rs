@@ -6,6 +6,7 @@ use meridian_plan::Expr;
 use meridian_plan::routine::syntax::{Sql, Target};
 use meridian_tuning::shortcut;
 
+use super::assign::Assigned;
 use super::plans::{Calls, Form, Planned, Usage, Value};
 use super::steps::Run;
 use super::variables::Place;
@@ -74,9 +75,9 @@ impl Run<'_, '_> {
             .filter(|_| target.subscripts.is_empty() && PLANNED_ASSIGNMENT.is_allowed())?;
         let to = self.frame.type_at(place)?;
         if !is_no_op(&value.ty, &to) {
+            let from = if value.is_literal { DataType::Unknown } else { value.ty.clone() };
             // The general way checks privileges, waits for calls, and reports errors.
-            let (coercion, _) =
-                self.plan_coercion(&value.ty, &to).ok().filter(|(c, _)| c.needs.is_empty())?;
+            let (coercion, _) = self.plan_coercion(&from, &to).ok().filter(|(c, _)| c.needs.is_empty())?;
             let Value { expr, calls: Calls::Nothing, .. } = Value::new(coercion.expr) else { return None };
             return Some(Assignment { place, change: Change::Coerce(expr), part: None });
         }
@@ -127,7 +128,12 @@ impl Run<'_, '_> {
     pub(super) async fn assign(&mut self, target: &Target, sql: &Sql) -> Result<()> {
         let planned = self.planned(sql, Usage::Expression)?;
         let Some((assignment, whole)) = self.assignment(target, &planned) else {
-            let value = self.assigned(sql).await?;
+            let mut value = self.assigned(sql).await?;
+            if let (Form::Value(Value { is_literal: true, .. }), Assigned::Value(_, ty)) =
+                (&planned.form, &mut value)
+            {
+                *ty = DataType::Unknown;
+            }
             return self.give(target, value).await;
         };
         let value = self.computed(assignment.part.as_ref().unwrap_or(whole)).await?;

@@ -87,6 +87,8 @@ pub(super) struct Value {
     pub(super) domain: Option<DataType>,
     /// The fields of a `ROW(...)`.
     pub(super) row: Option<Fields>,
+    /// It is written as a literal without a type, which `:=` reads as one of its target's type.
+    pub(super) is_literal: bool,
     pub(super) calls: Calls,
     /// It has nothing but integers, booleans and their operators.
     pub(super) is_integral: bool,
@@ -114,6 +116,7 @@ impl Value {
             ty: expr.ty(),
             domain: None,
             row: None,
+            is_literal: false,
             is_integral: super::integers::is_integral(&expr),
             needs_snapshot: expr.any(&mut is_stable_call),
             expr,
@@ -431,7 +434,12 @@ impl<'b> Run<'_, 'b> {
             && let (Some((planned, has_read_clock)), read) = self.with_context(variables, types, &[], value)
         {
             let row = planned.row.as_ref().map(Fields::of_type);
-            let mut value = Value { domain: planned.domain, row, ..Value::new(planned.expr) };
+            let mut value = Value {
+                domain: planned.domain,
+                row,
+                is_literal: planned.is_literal,
+                ..Value::new(planned.expr)
+            };
             if let (Expr::Row(_), Some(to)) = (&value.expr, planned.row) {
                 // Under this cast the values share the plan's type, and do not each build their own.
                 let (input, from) = (Box::new(value.expr), DataType::Record);

@@ -1,9 +1,11 @@
 //! The coercion of a value that a routine assigns to a variable, passes to a cursor, or returns.
 
 use meridian_datum::{CastContext, DataType, Result};
+use sqlparser::ast;
 
 use super::Binder;
 use super::domain::{has_elements_with_units, read_with_units};
+use super::expr::strip_nested;
 use crate::PlanContext;
 use crate::expr::Expr;
 use crate::lower::Lowerer;
@@ -19,12 +21,18 @@ pub struct Coercion {
     pub needs: Needs,
 }
 
-/// Plans a routine's assignment of a value of type `from` to a place of type `to`.
+/// Plans a routine's assignment of a value of type `from` to a place of type `to`. The type `unknown` stands
+/// for a literal on the right of `:=`.
 ///
 /// # Errors
 /// 42846 if the types do not even meet in text.
 pub fn plan_coercion(ctx: &PlanContext<'_>, from: &DataType, to: &DataType) -> Result<Coercion> {
-    plan_over(ctx, from, |binder, value| binder.assign_in_routine(value, to))
+    plan_over(ctx, from, |binder, value| binder.assign_in_routine(value, to, *from == DataType::Unknown))
+}
+
+/// `true` if `e`, which has been bound to `value`, is a literal without a type.
+pub(crate) fn is_untyped_literal(e: &ast::Expr, value: &Expr) -> bool {
+    matches!(strip_nested(e), ast::Expr::Value(_)) && matches!(value, Expr::Const(_, DataType::Text))
 }
 
 /// Plans the JSON of a value whose type is known only at run time.
@@ -50,7 +58,14 @@ fn plan_over(
 
 impl Binder<'_> {
     /// Like the assignment to a column. Where that has no cast, PL/pgSQL goes through the value's text.
-    pub(super) fn assign_in_routine(&mut self, mut value: Expr, to: &DataType) -> Result<Expr> {
+    ///
+    /// `is_literal` is for a literal on the right of `:=`. Only there do a single interval's fields give a number its unit.
+    pub(super) fn assign_in_routine(
+        &mut self,
+        mut value: Expr,
+        to: &DataType,
+        is_literal: bool,
+    ) -> Result<Expr> {
         if !self.can_assign(&value.ty(), to) {
             // Programs of earlier releases run under 15. They may give a boolean to JSON, or a padded label to an enum.
             let is_lenient = match value.ty().base() {
@@ -63,9 +78,8 @@ impl Binder<'_> {
                 self.printed_value(value, 0)?
             };
             value = match to.base() {
-                base if matches!(base, DataType::Rounded(..)) || has_elements_with_units(to) => {
-                    read_with_units(text, base)
-                }
+                base @ DataType::Rounded(..) if is_literal => read_with_units(text, base),
+                base if has_elements_with_units(to) => read_with_units(text, base),
                 // The length is left to the assignment below, because an explicit cast would cut the value.
                 to => self.built_in_cast(text, &to.without_modifier(), CastContext::Explicit, 0)?,
             };

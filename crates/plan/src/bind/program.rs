@@ -10,6 +10,7 @@ use meridian_datum::{
 use meridian_introspection::CatalogFunction;
 use meridian_types::Gate;
 
+use super::assignment::is_untyped_literal;
 use super::inline::{own_path, variables_of};
 use super::program_query::{each_node, is_computed};
 use super::{Binder, VariableType, plan_type};
@@ -149,7 +150,9 @@ fn compile(ctx: &PlanContext<'_>, routine: &Routine, calls: usize) -> Option<(Pr
         may_query,
     };
     let op = match desc.language {
-        Language::Sql => Op::Return(compiler.query_value(&desc.code(), Some(&routine.result), true)?),
+        Language::Sql => {
+            Op::Return(compiler.query_value(&desc.code(), Some(&routine.result), Taken::FirstRow)?)
+        }
         Language::PlPgSql => compiler.block(&parse_body(&desc.body).ok()?)?,
         Language::C => return None,
     };
@@ -179,6 +182,17 @@ enum Ends {
     Round,
 }
 
+/// How a body takes the value of a query.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Taken {
+    /// From its only row.
+    Value,
+    /// The same on the right of `:=`, where a literal has the variable's type.
+    Assigned,
+    /// From the first of its rows.
+    FirstRow,
+}
+
 struct Compiler<'a> {
     ctx: PlanContext<'a>,
     /// No role is at hand when a program runs, so it may call only what its owner may.
@@ -201,11 +215,11 @@ struct Compiler<'a> {
 impl Compiler<'_> {
     /// The value of an expression of PL/pgSQL, as a query that must not have several rows.
     fn query(&self, text: &str, to: Option<&DataType>) -> Option<Expr> {
-        self.query_value(text, to, false)
+        self.query_value(text, to, Taken::Value)
     }
 
-    /// The value of a query that reads no table. `takes_first` allows further rows.
-    fn query_value(&self, text: &str, to: Option<&DataType>, takes_first: bool) -> Option<Expr> {
+    /// The value of a query that reads no table.
+    fn query_value(&self, text: &str, to: Option<&DataType>, taken: Taken) -> Option<Expr> {
         let mut statements = crate::parse::parse(text).ok()?;
         let [statement] = statements.as_mut_slice() else { return None };
         // A body has the same limit of depth as the stored expression that calls it.
@@ -221,11 +235,13 @@ impl Compiler<'_> {
             None => binder.first_value(
                 statement.query().filter(|_| self.may_query && !statement.is_deep)?,
                 &self.variables,
-                takes_first,
+                taken == Taken::FirstRow,
             )?,
         };
         if let Some(to) = to {
-            value = binder.assign_in_routine(value, to).ok()?;
+            let is_literal = taken == Taken::Assigned
+                && only_value(statement).is_some_and(|e| is_untyped_literal(e, &value));
+            value = binder.assign_in_routine(value, to, is_literal).ok()?;
         }
         let is_denied = binder.effects.needs.iter().any(|need| matches!(need, Need::On(id, wanted) if !self.owner.may(ctx.snapshot, *id, Part::Whole).has(*wanted)));
         let is_unfit = (value.has_subquery() && !self.may_query) || !binder.draft.ctes.is_empty();
@@ -286,10 +302,10 @@ impl Compiler<'_> {
         Some(quote_ident(&name))
     }
 
-    fn assign(&self, target: &Target, query: &str, takes_first: bool) -> Option<Op> {
+    fn assign(&self, target: &Target, query: &str, taken: Taken) -> Option<Op> {
         let ([name], []) = (&*target.path, &*target.subscripts) else { return None };
         let (at, variable) = self.find(name)?;
-        Some(Op::Set(at, self.query_value(query, Some(&variable.ty), takes_first)?))
+        Some(Op::Set(at, self.query_value(query, Some(&variable.ty), taken)?))
     }
 
     /// Makes a block. Its declarations end with it.
@@ -364,10 +380,12 @@ impl Compiler<'_> {
         match action {
             Action::Null => Some(Op::If(Vec::new())),
             Action::Block(block) => self.block(block),
-            Action::Assign(target, value) => self.assign(target, &format!("SELECT {}", value.text), false),
+            Action::Assign(target, value) => {
+                self.assign(target, &format!("SELECT {}", value.text), Taken::Assigned)
+            }
             Action::Sql { source: Source::Text(sql), into: Some(into), .. } if into.targets.len() == 1 => {
                 // A query gives its first row, and STRICT would have to count them.
-                self.assign(&into.targets[0], &sql.text, true)
+                self.assign(&into.targets[0], &sql.text, Taken::FirstRow)
                     .filter(|op| !(into.is_strict && matches!(op, Op::Set(_, value) if value.has_subquery())))
             }
             Action::If(branches, otherwise) => {
@@ -436,7 +454,7 @@ impl Compiler<'_> {
                 ops.push(self.when(&format!("{array} IS NULL"), refusal)?);
                 let flat = self.helper(&format!("ARRAY(SELECT pg_catalog.unnest({array}))"), None, ops)?;
                 let end = self.when(&format!("{rounds} = pg_catalog.cardinality({flat})"), leave)?;
-                vec![end, count, self.assign(target, &format!("SELECT {flat}[{rounds}]"), false)?]
+                vec![end, count, self.assign(target, &format!("SELECT {flat}[{rounds}]"), Taken::Value)?]
             }
             _ => return None,
         })

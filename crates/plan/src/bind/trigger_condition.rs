@@ -23,7 +23,7 @@ pub fn plan_trigger_condition(
         let expr = binder.trigger_condition(table, trigger).map_err(SqlError::without_position)?;
         let mut effects = binder.finish().effects;
         let needs = effects.take_needs().into();
-        Ok(PlannedValue { expr, domain: None, row: None, needs, uses: effects.uses })
+        Ok(PlannedValue { expr, domain: None, row: None, is_literal: false, needs, uses: effects.uses })
     })
 }
 
