@@ -192,7 +192,7 @@ impl ContextReads {
     }
 
     /// The version, if a call may stem words that PostgreSQL 15 and 18 stem differently.
-    fn of_stems(def: &FunctionDef, args: &[Expr]) -> Self {
+    pub(crate) fn of_stems(def: &FunctionDef, args: &[Expr]) -> Self {
         let Some(first) = args.first() else { return Self::NONE };
         let stems = match def.name {
             "@@" => first.ty().base().is_string(),

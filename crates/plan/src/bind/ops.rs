@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use meridian_datum::{
-    CastContext, DataType, Datum, ResolvedFunction, Result, SqlError, SqlState, Ty, Volatility,
-    lookup_operator,
+    CastContext, DataType, Datum, EvalContext, PostgresVersion, ResolvedFunction, Result, SqlError, SqlState,
+    Ty, Volatility, lookup_operator,
 };
 use meridian_tuning::tunable;
 use sqlparser::ast::{self, BinaryOperator};
@@ -407,11 +407,27 @@ impl Binder<'_> {
             if let Some(values) = constants
                 && let Ok(v) = meridian_datum::fold(|| function.call(self.ctx.eval, &values))
                 && !(function.def.expands() && FOLDED_BYTES_MAX.is_exceeded_by(v.heap_size()))
+                && !self.keeps_stemming(&function, &cast, &values)
             {
                 return Expr::Const(v, function.result_type.clone());
             }
         }
         Expr::Call { function: Arc::new(function), args: cast }
+    }
+
+    /// `true` if a call stems its constants differently under each version, and so must stay a call. A definition
+    /// serves sessions of both versions, and a condition has to look like that of a partial index.
+    fn keeps_stemming(&self, function: &ResolvedFunction, args: &[Expr], values: &[Datum]) -> bool {
+        if !(self.binds_definition() || self.draft.collations.in_filter)
+            || crate::ContextReads::of_stems(function.def, args).is_empty()
+        {
+            return false;
+        }
+        let [older, newer] = PostgresVersion::ALL.map(|version| {
+            let eval = EvalContext::default().with_postgres_version(version);
+            meridian_datum::fold(|| function.call(&eval, values)).ok()
+        });
+        older != newer
     }
 
     fn coerce_argument(&mut self, a: Expr, to: &DataType, at: u32) -> Result<Expr> {

@@ -166,7 +166,7 @@ impl Binder<'_> {
 
     /// `true` within a definition or a function that one may use. Stored entries rely on its casts of constants being
     /// folded, whereas a statement's plan may run again under other settings.
-    fn binds_definition(&self) -> bool {
+    pub(super) fn binds_definition(&self) -> bool {
         self.only_defines
             || self.findings.is_some()
             || self.resolver.is_in_definition
