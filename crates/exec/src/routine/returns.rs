@@ -109,14 +109,16 @@ impl Run<'_, '_> {
             }
         }
         let assigned = self.assigned(sql).await?;
+        let is_no_row = routine.gives_rows()
+            && matches!(&assigned, Assigned::Value(value, _) if !matches!(value, Datum::Record(_)));
         let row = if routine.gives_rows() {
             self.result_row(assigned).await
         } else {
             let (value, from) = assigned.value();
             self.convert(value, &from, &routine.result).await.map(|value| vec![value])
         };
-        // PostgreSQL converts the value of RETURN outside all blocks.
-        self.is_result_refused = row.is_err() && !routine.desc.returns_set;
+        // PostgreSQL converts the value of RETURN outside all blocks. RETURN itself only asks whether it is a row.
+        self.is_result_refused = row.is_err() && !routine.desc.returns_set && !is_no_row;
         row
     }
 
