@@ -127,11 +127,13 @@ impl Binder<'_> {
         let bound = self.bind_expr(e, cx);
         let choices = self.findings.as_mut().zip(since).map(|(findings, since)| findings.end(since));
         self.draft.collations.in_filter = was_filter;
+        let bound = bound.and_then(|bound| {
+            self.refuse_implied_operator(e)?;
+            self.note_domain(e, &bound);
+            self.with_collation(bound, e).map_err(|error| error.at(position(e)))
+        });
         self.draft.collations.in_definition = outer;
         let bound = bound?;
-        self.refuse_implied_operator(e)?;
-        self.note_domain(e, &bound);
-        let bound = self.with_collation(bound).map_err(|error| error.at(position(e)))?;
         if let (Some(findings), Some(choices)) = (&mut self.findings, choices) {
             findings.note_expr(
                 e,

@@ -11,6 +11,7 @@ use meridian_datum::{
     lookup_function, lookup_operator, lookup_ordered_set,
 };
 use meridian_types::Gate;
+use sqlparser::ast;
 
 use super::cases::has_cases;
 use super::shape::{Shape, has_bytes, has_rows};
@@ -64,13 +65,16 @@ pub(super) fn search_of(name: &str) -> Option<&'static str> {
 
 impl Binder<'_> {
     /// Finishes an expression whose operands are bound: lowers the comparisons that are no calls, and moves labels up.
-    pub(in crate::bind) fn with_collation(&mut self, mut e: Expr) -> Result<Expr> {
+    pub(in crate::bind) fn with_collation(&mut self, mut e: Expr, syntax: &ast::Expr) -> Result<Expr> {
         // The fields of a row keep their own collations.
         if matches!(e, Expr::Row(_)) || as_label(&e).is_some() {
             return Ok(e);
         }
+        // Parentheses, casts and inlined calls hand up a list that is lowered already, and has lost its labels.
+        let is_list =
+            matches!(syntax, ast::Expr::InList { .. } | ast::Expr::AnyOp { .. } | ast::Expr::AllOp { .. });
         match &mut e {
-            Expr::InSet { input, set, .. } if self.may_collate(&input.ty()) => {
+            Expr::InSet { input, set, .. } if is_list && self.may_collate(&input.ty()) => {
                 if let Some(keying) = self.keying(&self.shape(input)?, Need::Equality)? {
                     let mut keys: Vec<Datum> =
                         set.iter().map(|value| keying.of_constant(value)).collect::<Result<_>>()?;
@@ -79,7 +83,7 @@ impl Binder<'_> {
                     (**input, *set) = (keying.of(input), keys.into());
                 }
             }
-            Expr::AnyAll { function, left, array, .. } if self.may_collate(&left.ty()) => {
+            Expr::AnyAll { function, left, array, .. } if is_list && self.may_collate(&left.ty()) => {
                 let name = function.def.name;
                 let derived = self.common_collation([&**left, &**array])?;
                 self.check_search(name, derived)?;
