@@ -1,6 +1,6 @@
 //! The storage that a table's rows are on their way to, while the table is in use.
 
-use meridian_datum::Datum;
+use meridian_datum::{Datum, PostgresVersion};
 
 use crate::descriptor::TableDesc;
 use crate::memo::Memo;
@@ -43,6 +43,8 @@ pub struct Successor {
     pub time_zone: String,
     /// The setting `DateStyle` likewise.
     pub date_style: String,
+    /// The setting `postgres_version` likewise. It is 15 while older nodes, which know no other, may write rows.
+    pub postgres_version: PostgresVersion,
     /// `now()`, in microseconds of the PostgreSQL epoch.
     pub now: i64,
     /// What is random is a function of this and of the row's primary key.

@@ -10,7 +10,7 @@ use meridian_catalog::{
     Bond, CatalogChange, CatalogSnapshot, CheckDesc, ColumnDesc, ColumnId, ForeignKeyDesc, IndexId,
     IndexState, Numbered, Part, PartitionOf, SequenceDesc, Source, Successor, TableDesc, TableId, TableRef,
 };
-use meridian_datum::{Batch, Column, DataType, Datum, Result, SqlError};
+use meridian_datum::{Batch, Column, DataType, Datum, PostgresVersion, Result, SqlError};
 use meridian_exec::{Ctx, Statement};
 use meridian_plan::Expr;
 use meridian_plan::ddl::{AlterAction, Dropped, NewColumn, relabelled};
@@ -232,13 +232,15 @@ impl Alteration {
 
     /// Describes the row conversion for the writers on all nodes. It includes the settings, the time and the random
     /// seed, so that they all compute the same values.
-    pub(crate) fn successor(&self, services: &DdlServices) -> Successor {
+    pub(crate) fn successor(&self, services: &DdlServices, catalog: &CatalogSnapshot) -> Successor {
+        let version = services.context.profile.postgres_version;
         Successor {
             table: self.table.clone(),
             sources: self.slots.iter().filter(|s| s.column.is_some()).map(Slot::source).collect(),
             checks: self.checks.iter().map(|(name, _)| name.clone()).collect(),
             time_zone: services.mandate.time_zone.clone(),
             date_style: services.mandate.date_style.clone(),
+            postgres_version: if catalog.has(Gate::Sql6) { version } else { PostgresVersion::V15 },
             now: services.context.clock.transaction,
             seed: services.random,
             memo: Default::default(),

@@ -25,7 +25,7 @@ use crate::rows::RowPages;
 use crate::{DdlServices, backfill};
 
 /// `true` if a conversion may depend on a format that the session has changed. A successor has only the session's time
-/// zone and date style, so its writers would compute other values.
+/// zone, date style and version, so its writers would compute other values.
 pub(crate) fn needs_formats<'e>(
     services: &DdlServices,
     mut conversions: impl Iterator<Item = &'e Expr>,
@@ -101,7 +101,7 @@ pub(crate) async fn online(
 ) -> Result<()> {
     let statement = services.reading(planned).await?;
     let transition = Transition { before: old.as_ref().clone(), after: alteration.table.clone() };
-    let replaced = transition.replaced(alteration.successor(services));
+    let replaced = transition.replaced(alteration.successor(services, &statement.catalog));
     check_first_page(&statement, &replaced).await?;
     let job = services.new_job(JobWork::Alter, JobPhase::Waiting, old).await?;
     let job = Job { transition: Some(Box::new(transition)), ..job };

@@ -193,6 +193,7 @@ async fn leave_behind(world: &World, change: impl Fn(Job) -> Job) -> Transition 
         checks: Vec::new(),
         time_zone: "UTC".into(),
         date_style: "ISO, MDY".into(),
+        postgres_version: Default::default(),
         now: 0,
         seed: 1,
         memo: Default::default(),

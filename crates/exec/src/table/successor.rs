@@ -67,7 +67,8 @@ impl RowConverter {
     }
 
     fn bind(catalog: &CatalogSnapshot, table: &TableDesc, successor: &Successor) -> Result<RowConverter> {
-        let mut eval = EvalContext::new(TimeZone::parse(&successor.time_zone)?, successor.now, 0);
+        let mut eval = EvalContext::new(TimeZone::parse(&successor.time_zone)?, successor.now, 0)
+            .with_postgres_version(successor.postgres_version);
         *eval.date_style = DateStyle::parse(&successor.date_style, DateStyle::default()).unwrap_or_default();
         let exprs = plan_successor(catalog, table, successor, &eval)?;
         let refuses =
@@ -129,7 +130,8 @@ impl RowConverter {
         let key = key.key(row)?;
         let (seed, stream) =
             (digest(successor.seed, key.as_bytes()), digest(!successor.seed, key.as_bytes()));
-        let mut own = EvalContext::with_stream(eval.time_zone.clone(), successor.now, seed, stream);
+        let mut own = EvalContext::with_stream(eval.time_zone.clone(), successor.now, seed, stream)
+            .with_postgres_version(successor.postgres_version);
         *own.date_style = *eval.date_style;
         Ok(own)
     }

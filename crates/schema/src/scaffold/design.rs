@@ -86,7 +86,7 @@ pub(super) fn stages(
         {
             return Err(Obstacle::OfSession);
         }
-        let mut successor = alteration.successor(site.services);
+        let mut successor = alteration.successor(site.services, &site.statement.catalog);
         if shortened(&successor).any(|id| site.statement.catalog.object(id) != site.committed.object(id)) {
             return Err(Obstacle::Uncommitted);
         }

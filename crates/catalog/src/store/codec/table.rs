@@ -1,6 +1,7 @@
 //! The stored form of a table descriptor: columns, indexes, constraints and successor. Tags never change.
 
 use bytes::Bytes;
+use meridian_datum::PostgresVersion;
 use meridian_datum::plain::near::Lists;
 use meridian_types::Timestamp;
 use prost::Message;
@@ -93,6 +94,8 @@ struct SuccessorRecord {
     now: i64,
     #[prost(fixed64, tag = "7")]
     seed: u64,
+    #[prost(bool, tag = "8")]
+    is_of_18: bool,
 }
 
 #[derive(Clone, PartialEq, Message)]
@@ -317,6 +320,7 @@ fn successor_record(s: &Successor) -> SuccessorRecord {
         date_style: s.date_style.clone(),
         now: s.now,
         seed: s.seed,
+        is_of_18: s.postgres_version.is_18(),
     }
 }
 
@@ -354,6 +358,7 @@ fn successor(s: SuccessorRecord) -> Result<Successor, CodecError> {
         checks: s.checks,
         time_zone: s.time_zone,
         date_style: s.date_style,
+        postgres_version: if s.is_of_18 { PostgresVersion::V18 } else { PostgresVersion::V15 },
         now: s.now,
         seed: s.seed,
         memo: Default::default(),
