@@ -206,6 +206,7 @@ impl Binder<'_> {
         };
         let mut inner = Binder::new(&ctx, &text);
         inner.nesting = self.nesting.for_inlined(desc.head.id);
+        inner.keeps_setting_reads = self.keeps_setting_reads;
         inner.draft.collations.in_unmarked_body = routine.has_unicode_cases;
         let value = strip_nested(only_value(statement)?);
         let body = inner.value(value, &variables).ok()?;
