@@ -59,7 +59,7 @@ fn plan_over(
 impl Binder<'_> {
     /// Like the assignment to a column. Where that has no cast, PL/pgSQL goes through the value's text.
     ///
-    /// `is_literal` is for a literal on the right of `:=`. Only there do a single interval's fields give a number its unit.
+    /// `is_literal` is for a literal on the right of `:=`. Only there does a single interval count in its fields.
     pub(super) fn assign_in_routine(
         &mut self,
         mut value: Expr,
