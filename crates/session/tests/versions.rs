@@ -150,3 +150,19 @@ async fn version_18_and_newer_rights_wait_for_the_cluster_version() {
         expect(&mut session, sql, "").await;
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn an_index_keeps_the_stems_of_its_version() {
+    let world = World::new().await;
+    let (mut old, mut new) = (world.session().await, open(&world, Some("18")).await.unwrap());
+    expect(&mut old, "CREATE TABLE memo (id int PRIMARY KEY, body text)", "").await;
+    expect(&mut old, "CREATE INDEX memo_old ON memo USING gin (to_tsvector('english', body))", "").await;
+    expect(&mut new, "INSERT INTO memo VALUES (1, 'added'), (2, 'ads')", "").await;
+    let search = "SELECT array_agg(id ORDER BY id) FROM memo
+        WHERE to_tsvector('english', body) @@ to_tsquery('english', 'adding')";
+    for (session, found) in [(&mut old, "{1,2}"), (&mut new, "{1}")] {
+        expect(session, "SET enable_seqscan = off", "").await;
+        expect(session, search, found).await;
+    }
+    expect(&mut new, "SELECT name, stored_value FROM meridian.stored_expressions()", "memo_old | 15").await;
+}
