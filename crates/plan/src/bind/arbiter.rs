@@ -5,6 +5,7 @@ use meridian_catalog::{IndexDesc, IndexId, IndexState, TableRef};
 use meridian_datum::{DataType, Result, SqlError, SqlState};
 use sqlparser::ast;
 
+use super::builtin::drop_unused_arguments;
 use super::expr::{Clause, Cx};
 use super::extension::is_citext;
 use super::scope::Scope;
@@ -88,6 +89,8 @@ impl Binder<'_> {
                             let mut cx =
                                 Cx { is_of_statement: true, ..Cx::new(scope, Clause::IndexExpression) };
                             let mut bound = self.typed_expr(other, &mut cx)?;
+                            // The expressions of an index lack these arguments too.
+                            drop_unused_arguments(&mut bound, &|_| true);
                             crate::collated::unlabel(&mut bound);
                             wanted.expressions.push(bound);
                         }
@@ -101,7 +104,8 @@ impl Binder<'_> {
                 if let Some(e) = &target.predicate {
                     // PostgreSQL asks no boolean of it.
                     let mut cx = Cx { is_of_statement: true, ..Cx::new(scope, Clause::IndexPredicate) };
-                    let condition = self.typed_expr(e, &mut cx)?;
+                    let mut condition = self.typed_expr(e, &mut cx)?;
+                    drop_unused_arguments(&mut condition, &|_| true);
                     wanted.conds = Conjuncts::new(condition.conjuncts().to_vec());
                 }
             }

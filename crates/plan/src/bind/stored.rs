@@ -35,8 +35,9 @@ impl Binder<'_> {
         };
         self.nesting.in_definition = outer;
         let mut bound = bound?;
-        if self.resolver.is_in_definition && clause != Clause::Check {
-            // An entry must be computed again to be deleted, and a stored `pg_typeof` may have any argument.
+        if (self.resolver.is_in_definition || self.findings.is_some()) && clause != Clause::Check {
+            // An entry must be computed again to be deleted, and a stored `pg_typeof` may have any argument. A tree
+            // with findings is compared with the stored one, and may have such a call from an inlined function.
             drop_unused_arguments(&mut bound, &|_| true);
         }
         if bound.has_subquery() {
