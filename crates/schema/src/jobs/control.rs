@@ -119,7 +119,7 @@ impl DdlServices {
     /// Waits for a job to end, even if another node adopts it. `task` runs the job here, and outlives the statement and
     /// its client. Cancelling the statement cancels the job.
     pub(crate) async fn follow(&self, id: JobId, task: JoinHandle<Result<()>>) -> Result<()> {
-        let _awaited = self.note_awaited(id);
+        let mut awaited = Some(self.note_awaited(id));
         let mut task = Some(task);
         let (mut failure, mut has_ended_here) = (None, false);
         let mut interrupted = None;
@@ -148,6 +148,8 @@ impl DdlServices {
                     }
                     _ => interrupted = Some(e),
                 }
+                // A job needs its locks even to undo its work. Without a client, it takes them after a minute.
+                drop(awaited.take());
             }
             let is_time = last_notice.elapsed() >= NOTICE_INTERVAL;
             if task.is_some() && !is_time {
