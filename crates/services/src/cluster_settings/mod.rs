@@ -268,13 +268,7 @@ impl ClusterSettings {
 
     /// How many bytes a node sends in a second to replicas that are new.
     pub fn copy_rate(&self) -> u64 {
-        self.rate(COPY_RATE)
-    }
-
-    /// The bytes a second of bulk work. A default grows with the node's cores; a value that is set holds as it is.
-    fn rate(&self, name: &str) -> u64 {
-        let is_set = self.values.read().known.contains_key(name);
-        self.bytes(name) * if is_set { 1 } else { self.pace.scale() as u64 }
+        self.bytes(COPY_RATE)
     }
 
     fn bytes(&self, name: &str) -> u64 {
@@ -366,7 +360,7 @@ impl ClusterSettings {
             );
         }
         self.pace.set(self.duration(REST));
-        self.pace.set_backup_rate(self.rate(BACKUP_RATE));
+        self.pace.set_backup_rate(self.bytes(BACKUP_RATE));
         self.pace.cap_all_backup_tasks(self.values.read().known.contains_key(BACKUP_RATE));
         if let Value::Count(rows) = self.parsed(SMALL_TABLE_ROWS) {
             self.pace.set_small_table_rows(usize::try_from(rows).unwrap_or_default());
@@ -494,7 +488,17 @@ impl ClusterSettings {
         if known.name == VERSION {
             return self.version.get().to_string();
         }
-        self.values.read().known.get(known.name).cloned().unwrap_or_else(|| known.default.to_owned())
+        self.values.read().known.get(known.name).cloned().unwrap_or_else(|| self.default_of(known))
+    }
+
+    /// A setting's default on this node. The rates of bulk work grow with its cores.
+    fn default_of(&self, known: &Definition) -> String {
+        if [BACKUP_RATE, COPY_RATE].contains(&known.name)
+            && let Ok(Value::Kilobytes(n)) = known.parse(known.default)
+        {
+            return format!("{}MB", (n.unsigned_abs() >> 10) * self.pace.scale() as u64);
+        }
+        known.default.to_owned()
     }
 
     /// `SHOW CLUSTER SETTING`
@@ -504,7 +508,7 @@ impl ClusterSettings {
 
     /// `meridian.settings`: name, value, default, description.
     pub(crate) fn all(&self) -> Vec<[String; 4]> {
-        let row = |k: &Definition| [k.name.into(), self.value(k), k.default.into(), k.description.into()];
+        let row = |k: &Definition| [k.name.into(), self.value(k), self.default_of(k), k.description.into()];
         DEFINITIONS.iter().map(row).collect()
     }
 
@@ -552,7 +556,7 @@ impl ClusterSettings {
         self.publish();
         let replaced = replaced.into_inner();
         let replaced = replaced.as_deref().and_then(|stored| std::str::from_utf8(stored).ok());
-        Ok(replaced.map_or(known.default, |stored| self.decoded(stored)).to_owned())
+        Ok(replaced.map_or_else(|| self.default_of(known), |stored| self.decoded(stored).to_owned()))
     }
 }
 
@@ -588,9 +592,13 @@ mod tests {
             tokio::runtime::Builder::new_multi_thread().worker_threads(16).enable_time().build().unwrap();
         let large = ClusterSettings::new(Some(jobs.handle().clone()), Arc::default());
         assert_eq!(ClusterSettings::default().copy_rate(), 32 << 20);
-        assert_eq!((large.copy_rate(), large.rate(BACKUP_RATE)), (128 << 20, 128 << 20));
+        assert_eq!((large.copy_rate(), large.bytes(BACKUP_RATE)), (128 << 20, 128 << 20));
+        assert_eq!(ClusterSettings::default().show(BACKUP_RATE).unwrap(), "32MB");
+        assert_eq!([COPY_RATE, BACKUP_RATE].map(|name| large.show(name).unwrap()), ["128MB", "128MB"]);
         jobs.block_on(async { large.set(&MemoryKv::new(), COPY_RATE, Some("32MB")).await.unwrap() });
-        assert_eq!((large.copy_rate(), large.rate(BACKUP_RATE)), (32 << 20, 128 << 20));
+        assert_eq!((large.copy_rate(), large.bytes(BACKUP_RATE)), (32 << 20, 128 << 20));
+        let [_, value, default, _] = large.all().into_iter().find(|row| row[0] == COPY_RATE).unwrap();
+        assert_eq!([value, default], ["32MB", "128MB"]);
     }
 
     #[tokio::test]
