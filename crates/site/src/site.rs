@@ -21,8 +21,8 @@ use crate::roles::{self, Roles};
 use crate::{LostFiles, SiteError, SiteMetrics, SqlLayer};
 
 /// Two sites compare their timestamps, and the arbiter times their leases.
-const NEEDS_UTC: &str = "this cluster keeps its own time, but a primary, its standby and their arbiter need UTC: give each \
-                         node a source of UTC, and run `meridian clock source utc`";
+const NEEDS_UTC: &str = "a primary, its standby and their arbiter need UTC: give each node there a source of UTC, \
+                         and run `meridian clock source utc`";
 
 /// The surroundings of a site's node, which the server or the simulation provides.
 #[derive(Clone)]
@@ -118,7 +118,15 @@ impl Site {
         };
         if self.gateway.keeps_own_time() && !matches!(&kind, site_request::Kind::Role(role) if is_local(role))
         {
-            return Err(SiteError::Refused(NEEDS_UTC.into()));
+            // The operator reads the refusal of a probe or a view at another cluster.
+            let who = match &kind {
+                site_request::Kind::Role(role) if matches!(role.kind, Some(role_request::Kind::Probe(_))) => {
+                    "the primary"
+                }
+                site_request::Kind::View(_) => "the view service",
+                site_request::Kind::Role(_) | site_request::Kind::Follow(_) => "this cluster",
+            };
+            return Err(SiteError::Refused(format!("{who} keeps its own time, but {NEEDS_UTC}")));
         }
         self.compare_clocks(&kind, None, request.clock)?;
         match kind {

@@ -10,12 +10,15 @@ const WEST: usize = Sites::WEST;
 const PATIENCE: Duration = Duration::from_secs(120);
 
 /// The command must never succeed. An overloaded site may fail for other reasons before it gives this one.
+async fn fails(sites: &Sites, site: usize, words: &[&str], reason: &str) {
+    eventually(reason, PATIENCE, || async { sites.command(site, words).await.unwrap_err().contains(reason) })
+        .await;
+}
+
+/// The same for a command of `meridian standby`.
 async fn refused(sites: &Sites, site: usize, words: &[&str], reason: &str) {
     let words = [&["standby"][..], words].concat();
-    eventually(reason, PATIENCE, || async {
-        sites.command(site, &words).await.unwrap_err().contains(reason)
-    })
-    .await;
+    fails(sites, site, &words, reason).await;
 }
 
 async fn note(sites: &Sites, site: usize) -> Option<String> {
@@ -85,6 +88,32 @@ async fn an_operator_takes_a_pair_through_the_loss_of_two_sites() {
         let row = client.query_one("SELECT enabled FROM meridian.subscriptions", &[]).await.unwrap();
         assert_eq!(row.get::<_, bool>(0), is_enabled);
     }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_pair_and_its_arbiter_stay_on_utc() {
+    const OWN_TIME: &[&str] = &["clock", "source", "cluster"];
+    const UTC: &[&str] = &["clock", "source", "utc"];
+    let sites = Sites::start("standby-utc", 1).await;
+    let (east, views) = (sites.hosts(EAST), sites.hosts(Sites::VIEWS));
+    sites.restart(WEST);
+    sites.restart(Sites::VIEWS);
+    sites.insist(Sites::VIEWS, &["init"]).await;
+    tokio::join!(sites.insist(EAST, OWN_TIME), sites.insist(Sites::VIEWS, OWN_TIME));
+    fails(&sites, WEST, &["init", "--standby-of", &east, "--name", "west"], "the primary keeps its own time")
+        .await;
+    refused(&sites, EAST, &["arbiter", "--at", &views], "this cluster keeps its own time").await;
+
+    sites.insist(EAST, UTC).await;
+    sites.pair().await;
+    for site in [EAST, WEST] {
+        fails(&sites, site, OWN_TIME, "a primary and its standby need UTC").await;
+    }
+    refused(&sites, EAST, &["arbiter", "--at", &views], "the view service keeps its own time").await;
+
+    sites.insist(Sites::VIEWS, UTC).await;
+    sites.insist(EAST, &["standby", "arbiter", "--at", &views]).await;
+    fails(&sites, Sites::VIEWS, OWN_TIME, "the arbiter of a pair of sites needs UTC").await;
 }
 
 /// Connects to a site's first node, once that is a copy which shows the note.
