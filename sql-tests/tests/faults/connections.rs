@@ -204,10 +204,12 @@ async fn a_node_that_opens_its_data_notices_new_certificates_and_survives_a_hang
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_rules_see_the_client_that_a_balancer_names() {
+async fn the_rules_and_the_audit_log_see_the_client_that_a_balancer_names() {
     let mut cluster = Cluster::start(ClusterKind::Processes, "proxy").await;
     let rules = cluster.data().join("pg_hba.conf");
     std::fs::write(&rules, "host all all 192.0.2.7/32 trust\nhost all all all reject\n").unwrap();
+    let admin = connect(&cluster.url(1)).await.unwrap();
+    admin.batch_execute("SET CLUSTER SETTING audit.log = 'connect'").await.unwrap();
     cluster.kill(0);
     cluster.restart_with(0, &["--proxy-from", "127.0.0.1", "--hba", rules.to_str().unwrap()]);
     // The rules let in no client of this machine, so only HTTP can tell.
@@ -225,4 +227,11 @@ async fn the_rules_see_the_client_that_a_balancer_names() {
     let refusal = answer(0, "192.0.2.8");
     assert!(refusal.starts_with('E') && refusal.contains("192.0.2.8"), "{refusal}");
     assert!(answer(1, "192.0.2.7").starts_with('E'), "this node lists no balancer");
+    for (event, client) in [("login", "192.0.2.7"), ("refusal", "192.0.2.8")] {
+        let fields = [format!(r#""event":"{event}""#), format!(r#""client":"{client}:4000""#)];
+        let is_logged = || async {
+            cluster.log(0).lines().any(|line| fields.iter().all(|field| line.contains(field.as_str())))
+        };
+        eventually(event, Duration::from_secs(60), is_logged).await;
+    }
 }
