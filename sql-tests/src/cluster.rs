@@ -144,6 +144,16 @@ impl Cluster {
         cluster
     }
 
+    /// A cluster of processes that keeps its own time, and so has no time masters.
+    pub async fn start_with_keepers(name: &str) -> Cluster {
+        let mut cluster = Self::processes(new_folder(name), None, None);
+        cluster.commands.truncate(NODES);
+        cluster.children.lock().truncate(NODES);
+        (0..NODES).for_each(|node| cluster.remove_flag(node, "--time-masters"));
+        cluster.begin(true).await;
+        cluster
+    }
+
     /// A cluster of processes that take each other, and those that are added, for machines of their own. Each gets
     /// a share of the memory, or the caches of five nodes together would outgrow the real machine.
     pub async fn start_as_machines(name: &str) -> Cluster {
@@ -344,9 +354,14 @@ impl Cluster {
 
     /// `meridian node decommission` of the node with this id, asked at node `at` (from 0): what it prints, or the error.
     pub async fn decommission(&self, at: usize, id: u32) -> Result<String, String> {
-        let args = ["node", "decommission", "--host", &self.host(at), "--node", &id.to_string()];
+        let id = id.to_string();
+        self.ask(at, &["node", "decommission", "--node", &id]).await
+    }
+
+    /// `meridian WORDS`, asked at node `at` (from 0): what it prints, or the error.
+    pub async fn ask(&self, at: usize, words: &[&str]) -> Result<String, String> {
         let mut command = Command::new(meridian_binary());
-        command.args(args);
+        command.args(words).args(["--host", &self.host(at)]);
         let out = tokio::task::spawn_blocking(move || command.output()).await.unwrap().unwrap();
         let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
         if out.status.success() { Ok(text(&out.stdout)) } else { Err(text(&out.stderr)) }
@@ -448,6 +463,12 @@ impl Cluster {
     pub fn set_flag(&mut self, i: usize, flag: &str, value: &str) {
         let at = self.commands[i].iter().position(|known| known == flag).unwrap() + 1;
         self.commands[i][at] = value.to_owned();
+    }
+
+    /// Takes a flag and its value from process `i`, from its next start on.
+    pub fn remove_flag(&mut self, i: usize, flag: &str) {
+        let at = self.commands[i].iter().position(|known| known == flag).unwrap();
+        self.commands[i].drain(at..at + 2);
     }
 
     /// SIGKILL to process `i`.

@@ -19,6 +19,7 @@ mod future;
 mod growth;
 mod hanging;
 mod input;
+mod keepers;
 mod links;
 mod members;
 mod memory;

@@ -1,12 +1,11 @@
 //! A cluster starts with time masters that are ahead, commits there, and comes back by `meridian clock shift-back`.
 
 use std::path::{Path, PathBuf};
-use std::process::Command;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
-use meridian_sql_tests::{Cluster, ClusterKind, connect, eventually, meridian_binary};
+use meridian_sql_tests::{Cluster, ClusterKind, connect, eventually};
 use tokio_postgres::{Error, SimpleQueryMessage};
 
 const NODES: [usize; 3] = [0, 1, 2];
@@ -66,10 +65,13 @@ fn set_masters(cluster: &mut Cluster, seconds: u64) {
 
 /// The output of `meridian clock COMMAND`, if it succeeds.
 async fn clock(cluster: &Cluster, command: &str) -> Option<String> {
-    let mut process = Command::new(meridian_binary());
-    process.args(["clock", command, "--yes", "--host", &cluster.host(0)]);
-    let out = tokio::task::spawn_blocking(move || process.output()).await.unwrap().unwrap();
-    out.status.success().then(|| String::from_utf8_lossy(&out.stdout).into_owned())
+    cluster.ask(0, &["clock", command, "--yes"]).await.ok()
+}
+
+/// The seconds by which a node's `now()` is ahead of this machine.
+async fn lead(url: &str) -> f64 {
+    let now: f64 = run(url, "SELECT extract(epoch FROM now())").await[0].parse().unwrap();
+    now - SystemTime::now().duration_since(UNIX_EPOCH).unwrap().as_secs_f64()
 }
 
 fn only_folder(parent: &Path) -> PathBuf {
@@ -113,8 +115,7 @@ async fn check_kept(cluster: &Cluster, past: &str, chain: &Path) {
 
 async fn check_back(cluster: &Cluster, past: &str, backup: &str) {
     let url = &cluster.url(0);
-    let now: f64 = run(url, "SELECT extract(epoch FROM now())").await[0].parse().unwrap();
-    assert!((now - SystemTime::now().duration_since(UNIX_EPOCH).unwrap().as_secs_f64()).abs() < 60.0);
+    assert!(lead(url).await.abs() < 60.0);
     assert_eq!(try_once(url, past).await.unwrap_err().code().unwrap().code(), "72000");
     assert_eq!(run(url, "SELECT wal_status FROM pg_replication_slots").await, ["lost"]);
     for sql in [
@@ -204,4 +205,47 @@ async fn a_cluster_comes_back_from_an_hour_ahead() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_cluster_comes_back_from_a_year_ahead_that_was_accepted() {
     go_and_come_back("year-ahead", 365 * 86_400, true).await;
+}
+
+/// The keepers take over the masters' wrong time, and then serve ahead of their system clocks.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn keepers_come_back_from_an_hour_ahead() {
+    let mut cluster = Cluster::start(ClusterKind::Processes, "keepers-ahead").await;
+    NODES.into_iter().for_each(|node| cluster.kill(node));
+    set_masters(&mut cluster, 3_600);
+    NODES.into_iter().for_each(|node| cluster.restart(node));
+    let is_changed = || async { cluster.ask(0, &["clock", "source", "cluster"]).await.is_ok() };
+    eventually("the source changes", PATIENCE, is_changed).await;
+    // A node that has not stored the change refuses to start without its flag.
+    for node in NODES {
+        let is_known = || async {
+            let said = cluster.ask(node, &["clock", "source"]).await;
+            said.is_ok_and(|said| said.starts_with("source: cluster"))
+        };
+        eventually("the node knows the source", PATIENCE, is_known).await;
+    }
+    run(&cluster.url(0), "CREATE TABLE IF NOT EXISTS t AS SELECT 1 AS v").await;
+    NODES.into_iter().for_each(|node| cluster.signal(node, "TERM"));
+    for node in NODES {
+        eventually("the node stops", PATIENCE, || std::future::ready(cluster.ended(node).is_some())).await;
+    }
+    MASTERS.into_iter().for_each(|master| cluster.kill(master));
+    for node in NODES {
+        cluster.remove_flag(node, "--time-masters");
+        cluster.restart(node);
+    }
+    for node in NODES {
+        assert!(lead(&cluster.url(node)).await > 3_000.0);
+    }
+    run(&cluster.url(0), "UPDATE t SET v = 2").await;
+
+    let is_back =
+        || async { clock(&cluster, "shift-back").await.is_some_and(|said| said.contains(": is back")) };
+    eventually("the command", PATIENCE, is_back).await;
+    for node in NODES {
+        assert!(lead(&cluster.url(node)).await.abs() < 60.0);
+        assert_eq!(run(&cluster.url(node), "TABLE t").await, ["2"]);
+    }
+    run(&cluster.url(1), "UPDATE t SET v = 3").await;
+    assert_eq!(run(&cluster.url(2), "TABLE t").await, ["3"]);
 }
