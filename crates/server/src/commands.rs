@@ -234,7 +234,13 @@ pub fn node_decommission(
                 let left = departure.replicas_left;
                 countdown.note(left);
                 let estimate = Countdown::phrase(countdown.left().1);
-                println!("node {}: {left} replicas are to be moved still{estimate}", departure.node);
+                match left {
+                    0 => println!(
+                        "node {}: has no replicas left, and hands over its other duties",
+                        departure.node
+                    ),
+                    _ => println!("node {}: {left} replicas are to be moved still{estimate}", departure.node),
+                }
                 told = Some(departure.replicas_left);
             }
         }
