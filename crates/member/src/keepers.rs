@@ -136,6 +136,10 @@ impl Member {
 
     /// The keepers that the cluster would have, unless it cannot do without UTC.
     async fn own_time(&self) -> Result<Source, KvError> {
+        // A node that starts knows neither the version, nor the site's role, nor the catalog.
+        if !self.has_joined() {
+            return refuse("this node is still starting: try again when it is ready");
+        }
         if !self.has_gate(Gate::Replication6) {
             return refuse("a cluster can keep its own time from version 6 on: finish the upgrade first");
         }

@@ -214,7 +214,11 @@ async fn keepers_come_back_from_an_hour_ahead() {
     NODES.into_iter().for_each(|node| cluster.kill(node));
     set_masters(&mut cluster, 3_600);
     NODES.into_iter().for_each(|node| cluster.restart(node));
-    let is_changed = || async { cluster.ask(0, &["clock", "source", "cluster"]).await.is_ok() };
+    let is_changed = || async {
+        let said = cluster.ask(0, &["clock", "source", "cluster"]).await;
+        assert!(!format!("{said:?}").contains("upgrade"), "a node that starts must not judge yet: {said:?}");
+        said.is_ok()
+    };
     eventually("the source changes", PATIENCE, is_changed).await;
     // A node that has not stored the change refuses to start without its flag.
     for node in NODES {
