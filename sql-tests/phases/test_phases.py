@@ -106,7 +106,7 @@ class Catalog(unittest.TestCase):
     def test_a_phase_without_its_outside_files_says_so(self):
         with tempfile.TemporaryDirectory() as folder, mock.patch("catalog.SHARED", Path(folder)):
             listed = [phase for phase in catalog.phases(Path("meridian"), {}) if "../shared" in phase.command]
-        self.assertEqual(len(listed), 7)
+        self.assertEqual(len(listed), 10)
         for phase in listed:
             said = subprocess.check_output(["bash", "-ec", phase.command], text=True)
             self.assertRegex(said, f"^skipped: {phase.name}, .*outside the repository")
