@@ -178,6 +178,28 @@ async fn known_statements_and_routines_keep_their_keys_and_queues() {
 }
 
 #[tokio::test]
+async fn a_sequence_keeps_its_order_if_statements_rank_rows_by_it() {
+    for (habit, expected) in [
+        ("select count(*) from pets where clinic = 1 and pets.id < 7", "clinics visits"),
+        ("select count(*) from visits where 7 >= id", "clinics pets"),
+        ("select count(*) from visits where id between 1 and 7", "clinics pets"),
+        ("select max(p.id) from pets p", "clinics visits"),
+        (r#"select pet from visits join pets on pet = pets.id order by "visits"."id" desc"#, "clinics pets"),
+        (
+            "create function newest() returns bigint language sql as 'select max(id) from pets'",
+            "clinics visits",
+        ),
+        ("select mother from pets where id <> 7 and clinic > 0 order by mother", "clinics pets visits"),
+    ] {
+        let steps = advised(&format!("{RAILS}; {habit}")).await.2;
+        let sequences = steps.iter().filter_map(|step| step.strip_prefix("ALTER SEQUENCE public."));
+        let mut cached: Vec<&str> = sequences.filter_map(|rest| rest.split('_').next()).collect();
+        cached.sort_unstable();
+        assert_eq!(cached.join(" "), expected, "{habit}");
+    }
+}
+
+#[tokio::test]
 async fn a_table_whose_rows_are_locked_is_not_shared() {
     let steps = advised(&format!("{RAILS}; select * from units where id = 1 for update")).await.2;
     assert!(!steps.iter().any(|step| step.contains("units") || step.contains("unit_fkey")), "{steps:#?}");

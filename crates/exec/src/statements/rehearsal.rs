@@ -107,11 +107,12 @@ fn has_worked(record: &StatementRecord) -> bool {
     record.executions() > record.failures()
 }
 
-/// Plans the known statements of the session's database whose texts `is_wanted` picks, and shows each plan to `visit`.
+/// Plans the known statements of the session's database whose texts `is_wanted` picks, and shows each text and its
+/// plan to `visit`.
 pub(crate) async fn plan_known_statements(
     stmt: &Statement,
     is_wanted: fn(&str) -> bool,
-    visit: &mut (dyn FnMut(&PlannedStatement) + Send),
+    visit: &mut (dyn FnMut(&str, &PlannedStatement) + Send),
 ) -> Result<()> {
     let name = stmt.session.database();
     let Some(database) = stmt.catalog.database(name) else { return Ok(()) };
@@ -122,7 +123,7 @@ pub(crate) async fn plan_known_statements(
             continue;
         }
         let rehearsal = Rehearsal { source, sample, clock: RunClock::of(&stmt.eval) };
-        rehearsal.plan((&stmt.catalog, name)).iter().for_each(&mut *visit);
+        rehearsal.plan((&stmt.catalog, name)).iter().for_each(|planned| visit(&sample.text, planned));
         // A cancelled planning must not pass for a statement that cannot be planned.
         stmt.cancel.check()?;
         stmt.checkpoint().await?;

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use meridian_catalog::{CatalogSnapshot, ColumnId, DatabaseId, Object, Sql, TableDesc, TableId};
+use meridian_catalog::{CatalogSnapshot, ColumnId, DatabaseId, Object, ObjectId, Sql, TableDesc, TableId};
 use meridian_datum::Result;
 use meridian_kv_api::LockWait;
 use meridian_plan::{Accesses, PlannedStatement};
@@ -24,6 +24,8 @@ pub(super) struct Habits {
     locked: BTreeSet<TableId>,
     /// The tables that are read with SKIP LOCKED, and not within one value of their keys' first column.
     polled: BTreeSet<TableId>,
+    /// The columns by which rows are sorted, or taken for earlier and later ones.
+    ranked: BTreeSet<(TableId, ColumnId)>,
 }
 
 /// The words of a text, in lower case.
@@ -36,15 +38,29 @@ fn says(words: &[String], phrase: &[&str]) -> bool {
     words.windows(phrase.len()).any(|window| window == phrase)
 }
 
+/// The operands of `<` and its kin, BETWEEN, `min` and `max`, and the first key of each ORDER BY. They are in lower
+/// case, and keep their qualifiers.
+fn ranked_names(text: &str) -> Vec<String> {
+    let text = text.to_lowercase().replace('"', "").replace("<>", " ").replace(['<', '>'], " < ");
+    let all = text.split(|c: char| !c.is_alphanumeric() && !matches!(c, '_' | '.' | '<'));
+    let tokens: Vec<&str> = all.filter(|token| !token.is_empty()).collect();
+    let is_ranked = |at: &usize| {
+        matches!(tokens[..*at], [.., "<" | "min" | "max"] | [.., "order", "by"])
+            || matches!(tokens[*at + 1..], ["<" | "between", ..])
+    };
+    (0..tokens.len()).filter(is_ranked).map(|at| tokens[at].to_owned()).collect()
+}
+
 fn may_matter(text: &str) -> bool {
     let words = words(text);
-    says(&words, GROUPS) || LOCKS.iter().any(|lock| says(&words, lock))
+    says(&words, GROUPS) || LOCKS.iter().any(|lock| says(&words, lock)) || !ranked_names(text).is_empty()
 }
 
 impl Habits {
     pub(super) async fn of(stmt: &Statement, database: DatabaseId, tables: &[&TableDesc]) -> Result<Habits> {
         let mut habits = Habits::default();
-        plan_known_statements(stmt, may_matter, &mut |planned| habits.note_plan(planned)).await?;
+        plan_known_statements(stmt, may_matter, &mut |text, planned| habits.note_plan(text, planned, tables))
+            .await?;
         let bodies = stmt.catalog.database_objects(database).filter_map(|object| match object {
             Object::Routine(routine) => Some(routine.body.as_str()),
             _ => None,
@@ -58,7 +74,10 @@ impl Habits {
         Ok(habits)
     }
 
-    fn note_plan(&mut self, planned: &PlannedStatement) {
+    fn note_plan(&mut self, text: &str, planned: &PlannedStatement, tables: &[&TableDesc]) {
+        let used: Vec<&TableDesc> =
+            tables.iter().copied().filter(|table| planned.uses.contains(&ObjectId::from(table.id))).collect();
+        self.note_ranks(text, &used);
         self.grouped.extend(&planned.grouping_keys);
         if planned.locks_rows {
             let accesses = Accesses::of(planned);
@@ -81,7 +100,9 @@ impl Habits {
     /// The statements of routines have no samples, so each counts for all the tables that it names.
     fn note_text(&mut self, text: &str, tables: &[&TableDesc]) {
         let words = words(text);
-        let named = tables.iter().filter(|table| words.contains(&table.name.to_lowercase()));
+        let named: Vec<&TableDesc> =
+            tables.iter().copied().filter(|table| words.contains(&table.name.to_lowercase())).collect();
+        self.note_ranks(text, &named);
         let locks = LOCKS.iter().any(|lock| says(&words, lock));
         for table in named {
             self.grouped.extend(may_group_by_key(&words, table).then_some(table.id));
@@ -90,6 +111,25 @@ impl Habits {
             let is_of_one_owner = owner.is_some_and(|name| words.contains(&name));
             self.polled.extend((says(&words, SKIPS) && !is_of_one_owner).then_some(table.id));
         }
+    }
+
+    /// A name counts for each of a statement's tables that has such a column, unless its qualifier is one of them.
+    fn note_ranks(&mut self, text: &str, tables: &[&TableDesc]) {
+        for name in ranked_names(text) {
+            let mut parts = name.rsplit('.');
+            let (column, qualifier) = (parts.next().unwrap_or(""), parts.next().unwrap_or(""));
+            let is_meant = |table: &TableDesc| table.name.to_lowercase() == qualifier;
+            let means_any = !tables.iter().copied().any(is_meant);
+            for table in tables.iter().copied().filter(|table| means_any || is_meant(table)) {
+                let found = table.columns.iter().filter(|own| own.name.to_lowercase() == column);
+                self.ranked.extend(found.map(|own| (table.id, own.id)));
+            }
+        }
+    }
+
+    /// `true` if a statement would answer otherwise once the column's values no longer ascend with time.
+    pub(super) fn needs_order(&self, table: TableId, column: ColumnId) -> bool {
+        self.ranked.contains(&(table, column))
     }
 
     /// `true` if a statement or a view would fail under a longer primary key.

@@ -1,7 +1,7 @@
 //! Advice on the places where all tenants meet: sequences, lookup tables, and indexes outside of a family.
 
 use meridian_catalog::{
-    ForeignKeyDesc, Locality, Object, Privileges, SequenceDesc, TableDesc, TableId, quote_ident,
+    ForeignKeyDesc, Locality, Object, Part, Privileges, SequenceDesc, TableDesc, TableId, quote_ident,
 };
 use meridian_datum::DataType;
 
@@ -67,7 +67,13 @@ fn cache(survey: &Survey<'_>, layout: &Layout<'_>, sequence: &SequenceDesc) -> O
     let mut tables = owner.into_iter().chain(users).filter_map(|id| catalog.table(id));
     let table = tables
         .find(|table| layout.of_tenants.contains(&table.id) || survey.count(table, &["n_tup_ins"]) > MANY)?;
-    if survey.habits.is_queue(table) {
+    let defaults = catalog.users(head.id).iter().filter_map(|reference| match reference.from {
+        (user, Part::Default(column)) => Some((TableId(user.0), column)),
+        _ => None,
+    });
+    let mut filled = sequence.owned_by.map(|(table, column, _)| (table, column)).into_iter().chain(defaults);
+    let needs_order = filled.any(|(table, column)| survey.habits.needs_order(table, column));
+    if needs_order || survey.habits.is_queue(table) {
         return None;
     }
     let values = if sequence.ty == DataType::Int8 { 1000 } else { 100 };
