@@ -167,6 +167,14 @@ async fn known_statements_and_routines_keep_their_keys_and_queues() {
     for (habit, expected) in [
         ("select title from app_board group by id", "app_card app_workspace"),
         ("select title from app_board group by id, title", "app_board app_card app_workspace"),
+        (
+            "insert into app_board select * from app_board on conflict on constraint app_board_pkey do nothing",
+            "app_card app_workspace",
+        ),
+        (
+            "insert into app_board select * from app_board on conflict (id) do nothing",
+            "app_board app_card app_workspace",
+        ),
         ("select id from app_card order by id limit 1 for update skip locked", "app_board app_workspace"),
         (
             "create function titles() returns setof text language sql as 'select title from app_board group by id'",

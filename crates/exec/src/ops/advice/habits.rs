@@ -12,6 +12,7 @@ use crate::context::Statement;
 use crate::statements::plan_known_statements;
 
 const GROUPS: &[&str] = &["group", "by"];
+const ARBITERS: &[&str] = &["on", "constraint"];
 const SKIPS: &[&str] = &["skip", "locked"];
 const LOCKS: [&[&str]; 4] =
     [&["for", "update"], &["for", "share"], &["for", "no", "key"], &["for", "key", "share"]];
@@ -20,6 +21,8 @@ const LOCKS: [&[&str]; 4] =
 pub(super) struct Habits {
     /// The tables whose primary keys stand for their other columns in a GROUP BY.
     grouped: BTreeSet<TableId>,
+    /// The tables whose primary keys are named in an ON CONFLICT.
+    upserted: BTreeSet<TableId>,
     /// The tables whose rows are locked by FOR UPDATE and its kin.
     locked: BTreeSet<TableId>,
     /// The tables that are read with SKIP LOCKED, and not within one value of their keys' first column.
@@ -53,7 +56,8 @@ fn ranked_names(text: &str) -> Vec<String> {
 
 fn may_matter(text: &str) -> bool {
     let words = words(text);
-    says(&words, GROUPS) || LOCKS.iter().any(|lock| says(&words, lock)) || !ranked_names(text).is_empty()
+    [GROUPS, ARBITERS].iter().chain(&LOCKS).any(|phrase| says(&words, phrase))
+        || !ranked_names(text).is_empty()
 }
 
 impl Habits {
@@ -78,6 +82,7 @@ impl Habits {
         let used: Vec<&TableDesc> =
             tables.iter().copied().filter(|table| planned.uses.contains(&ObjectId::from(table.id))).collect();
         self.note_ranks(text, &used);
+        self.note_upserts(text, &used);
         self.grouped.extend(&planned.grouping_keys);
         if planned.locks_rows {
             let accesses = Accesses::of(planned);
@@ -103,6 +108,7 @@ impl Habits {
         let named: Vec<&TableDesc> =
             tables.iter().copied().filter(|table| words.contains(&table.name.to_lowercase())).collect();
         self.note_ranks(text, &named);
+        self.note_upserts(text, &named);
         let locks = LOCKS.iter().any(|lock| says(&words, lock));
         for table in named {
             self.grouped.extend(may_group_by_key(&words, table).then_some(table.id));
@@ -127,6 +133,17 @@ impl Habits {
         }
     }
 
+    /// A longer key under the same name would miss the conflict with a row of another tenant.
+    fn note_upserts(&mut self, text: &str, tables: &[&TableDesc]) {
+        let all = words(text);
+        for table in tables {
+            let name = words(&table.primary.name);
+            let mut phrase: Vec<&str> = ARBITERS.to_vec();
+            phrase.extend(name.iter().map(String::as_str));
+            self.upserted.extend(says(&all, &phrase).then_some(table.id));
+        }
+    }
+
     /// `true` if a statement would answer otherwise once the column's values no longer ascend with time.
     pub(super) fn needs_order(&self, table: TableId, column: ColumnId) -> bool {
         self.ranked.contains(&(table, column))
@@ -135,6 +152,7 @@ impl Habits {
     /// `true` if a statement or a view would fail under a longer primary key.
     pub(super) fn needs_key(&self, catalog: &CatalogSnapshot, table: &TableDesc) -> bool {
         self.grouped.contains(&table.id)
+            || self.upserted.contains(&table.id)
             || catalog.users(table.id.into()).iter().any(|user| user.to.1 == Sql::PRIMARY_KEY)
     }
 
