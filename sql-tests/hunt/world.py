@@ -204,7 +204,9 @@ class World:
             if state.startswith(REFUSALS) and sql.for_postgres:
                 transaction.outcome, transaction.error = Outcome.REFUSED, described(error)
                 break
-            self.tolerate(error, "change", since=transaction.began)
+            # A change of the sites' roles cancels the index builds and rewrites that are under way.
+            if not ("25006" in self.errors and "the other site became the primary" in str(error)):
+                self.tolerate(error, "change", since=transaction.began)
             if is_followed and state in ("57014", "58000"):
                 return False
             if state.startswith(IN_DOUBT):
