@@ -251,7 +251,8 @@ async fn a_job_reads_rows_with_labels_that_are_newer_than_itself() {
     }
 }
 
-#[tokio::test(start_paused = true)]
+// On a paused clock, every rest and timeout could pass during one activation, which follows the real clock.
+#[tokio::test]
 async fn a_change_of_a_partitioned_table_holds_it_and_leaves_nothing_if_it_is_cancelled() {
     let (world, mut s) = furnished(World::new().await).await;
     let setup = "create table whole (id int, code int references p (code)) partition by range (id);
@@ -281,7 +282,6 @@ const PARTITIONED: &str = "create table whole (id int) partition by range (id);
 const READERS: &str = "select count(*) from information_schema.table_privileges
     where table_name in ('whole', 'part') and grantee = 'reader'";
 
-// On a paused clock, every rest and timeout could pass during one activation, which follows the real clock.
 #[tokio::test]
 async fn grants_in_a_transaction_pass_a_change_of_a_partitioned_table() {
     let (world, mut s) = furnished(World::new().await).await;
