@@ -165,9 +165,10 @@ def pause_a_job(turn: Round, world: World) -> None:
             until("the job begins", partial(world.ask, job))
             with primary.paused(node):
                 time.sleep(PAUSE_SECONDS)
+                # Under `small` a restore rests after every other row, so with brakes it would take many minutes.
+                turn.brake(False)
                 until("the job succeeds", partial(world.ask, f"{job} AND state = 'succeeded'"))
         primary.await_clients()
-        turn.brake(False)
     with primary.connect(database=source) as old, primary.connect(database=target) as new:
         expect_equal("restored database", {source: copies.lines(old, CONTENTS)}, {source: copies.lines(new, CONTENTS)})
     for text in f"CHECK BACKUP IN {location}", f"DROP DATABASE {source}", f"DROP DATABASE {target}":
