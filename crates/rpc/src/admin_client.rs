@@ -164,6 +164,7 @@ impl AdminClient {
             Ok(Ok(response)) => Ok(response.into_inner()),
             Ok(Err(status)) if addressee::is_refusal(status.metadata()) => {
                 // The connection would stay with the wrong node. A new one looks the name up again.
+                dial::pass_over(&self.address);
                 self.client.client.renew();
                 Err(unreachable(status.message()))
             }

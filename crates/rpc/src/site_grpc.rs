@@ -12,7 +12,7 @@ use tonic::{Code, Request, Response, Status};
 use crate::addressee::{Addressee, Addressing};
 use crate::admin::{AdminHandler, Command};
 use crate::caller::Caller;
-use crate::dial::root_cause;
+use crate::dial::{pass_over, root_cause};
 use crate::grpc::tunnels::Connector;
 use crate::grpc::{MESSAGE_BYTES_MAX, endpoint};
 use crate::guard::report;
@@ -144,7 +144,7 @@ impl SiteClient {
         let channel = match known {
             Some(channel) => channel,
             None => {
-                let channel = self.dial(address, callee).await?;
+                let channel = self.dial(address, callee).await.inspect_err(|_| pass_over(address))?;
                 self.channels.lock().insert(key.clone(), channel.clone());
                 channel
             }
@@ -158,6 +158,7 @@ impl SiteClient {
         client.call(request).await.map(Response::into_inner).map_err(|status| {
             // A channel would dial again with the certificates that it began with.
             self.channels.lock().remove(&key);
+            pass_over(address);
             explain(&status)
         })
     }

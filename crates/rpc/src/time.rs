@@ -6,6 +6,7 @@ use async_trait::{async_trait, boxed};
 use meridian_types::{Duration, Timestamp};
 use tonic::transport::Channel;
 
+use crate::dial;
 use crate::grpc::tunnels::Connector;
 use crate::grpc::{DialError, endpoint};
 use crate::security::Security;
@@ -63,13 +64,13 @@ impl TimeClient {
     #[boxed]
     pub async fn connect(&mut self) -> Result<(), PollError> {
         if self.client.is_none() {
-            let dial = async {
+            let dialling = async {
                 let endpoint = endpoint(&self.master, &self.security)?;
                 Ok::<_, DialError>(
                     endpoint.connect_with_connector(Connector::new(&self.security, None)).await?,
                 )
             };
-            let channel = self.bounded(dial).await?;
+            let channel = self.bounded(dialling).await?;
             self.client = Some(TimeMasterClient::new(channel));
         }
         Ok(())
@@ -94,7 +95,10 @@ impl TimeClient {
     }
 
     async fn bounded<T>(&self, step: impl Future<Output = Result<T, DialError>>) -> Result<T, PollError> {
-        let failed = |detail: String| PollError { master: self.master.clone(), detail };
+        let failed = |detail: String| {
+            dial::pass_over(&self.master);
+            PollError { master: self.master.clone(), detail }
+        };
         match tokio::time::timeout(POLL_TIMEOUT, step).await {
             Ok(Ok(value)) => Ok(value),
             // A master that does not know the time says why.

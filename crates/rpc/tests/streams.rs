@@ -379,6 +379,26 @@ async fn a_call_for_another_node_or_cluster_is_refused() {
     }
 }
 
+/// The names have no port, so their lookups fail without a name server, and the recalled addresses stay.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_client_leaves_an_address_of_a_name_that_only_accepts_connections() {
+    let (meant, other) = (start(2, 5).await, start(3, 5).await);
+    let at = |node: &Node| node.address.address.parse::<std::net::SocketAddr>().unwrap();
+    let frozen = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    dial::recall("two-masters", vec![frozen.local_addr().unwrap(), at(&meant)]);
+    dial::recall("two-nodes", vec![at(&other), at(&meant)]);
+    let mut time = TimeClient::new("two-masters", Security::none());
+    let member = Addressee { cluster: ClusterId::new(5), node: meant.address.node };
+    let admin =
+        AdminClient::of_member(member, "two-nodes", &Security::none(), Duration::from_secs(60)).unwrap();
+    let (mut has_time, mut has_node) = (false, false);
+    for _ in 0..10 {
+        has_time = has_time || time.poll().await.is_ok();
+        has_node = has_node || admin.sessions().await.is_ok();
+    }
+    assert_eq!((has_time, has_node), (true, true));
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn administration_and_time_are_answered() {
     let node = start(1, 5).await;

@@ -5,8 +5,6 @@ use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
 
-use super::Name;
-
 /// A shorter fault, such as a peer's restart, is not reported.
 const REPORT_AFTER: Duration = Duration::from_secs(3);
 
@@ -45,9 +43,7 @@ impl Faults {
 
 /// Notes that a connection to an address did not come about, or was refused. Each reason is logged once.
 pub fn failed(address: &str, why: &str) {
-    if let Some(name) = Name::known(address) {
-        name.pass_over();
-    }
+    super::pass_over(address);
     if FAULTS.lock().note(address, why, Instant::now()) {
         tracing::warn!(address, "cannot reach a node: {why}");
     }

@@ -38,6 +38,14 @@ pub(crate) async fn resolve(address: &str) {
     }
 }
 
+/// Lets the next dial of a name begin with another address. A frozen process and a wrong one accept connections too, so
+/// each client calls this when its connection has proved useless.
+pub(crate) fn pass_over(address: &str) {
+    if let Some(name) = Name::known(address) {
+        name.pass_over();
+    }
+}
+
 /// The addresses that a name had at its last lookup, in ascending order.
 pub fn resolved(address: &str) -> Vec<SocketAddr> {
     let mut addresses = Name::known(address).map(|name| name.addresses()).unwrap_or_default();

@@ -29,6 +29,8 @@ type Lookup = Box<dyn Fn() -> io::Result<Vec<SocketAddr>> + Send + Sync>;
 struct Found {
     /// In the order in which they are tried. A failed lookup leaves them.
     addresses: Vec<SocketAddr>,
+    /// An address was passed over since the last dial began.
+    has_passed: bool,
     is_looking: bool,
     /// The end of the last lookup.
     looked: Option<Instant>,
@@ -88,10 +90,13 @@ impl Name {
     }
 
     /// Tries the address last that is tried first now. It may accept connections, and belong to another machine.
+    /// Calls that fail together count once, or two of them would bring the bad one of two addresses back.
     pub(super) fn pass_over(&self) {
         self.found.send_modify(|found| {
-            let first = found.addresses.len().min(1);
-            found.addresses.rotate_left(first);
+            if !std::mem::replace(&mut found.has_passed, true) {
+                let first = found.addresses.len().min(1);
+                found.addresses.rotate_left(first);
+            }
         });
     }
 
@@ -125,6 +130,7 @@ impl Name {
 
     /// Races the addresses. Fails as soon as all that are known have failed.
     pub(super) async fn connect(self: Arc<Self>, within: Duration) -> io::Result<TcpStream> {
+        self.found.send_modify(|found| found.has_passed = false);
         self.refresh();
         let (mut found, mut deadline) = (self.found.subscribe(), std::pin::pin!(sleep(within)));
         let (mut attempts, mut tried, mut failure) = (FuturesUnordered::new(), Vec::new(), None);
@@ -241,8 +247,10 @@ mod tests {
         assert_eq!(reached(&name).await, good);
         answer(&name, &server, Ok(vec![dead, good])).await;
         assert_eq!(name.addresses(), [good, dead]);
-        name.pass_over();
-        assert_eq!(name.addresses(), [dead, good]);
+        for _ in 0..2 {
+            name.pass_over();
+            assert_eq!(name.addresses(), [dead, good], "failures count once for each dial");
+        }
     }
 
     #[test]
