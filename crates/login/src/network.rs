@@ -34,13 +34,34 @@ impl std::str::FromStr for Network {
     type Err = &'static str;
 
     fn from_str(text: &str) -> Result<Network, Self::Err> {
-        let read = || match text.split_once('/') {
-            Some((address, bits)) => Network::with_prefix(address.parse().ok()?, bits.parse().ok()?),
-            None => {
-                let address: IpAddr = text.parse().ok()?;
-                Network::with_prefix(address, if address.is_ipv4() { 32 } else { 128 })
+        let (address, bits) =
+            text.split_once('/').map_or((text, None), |(address, bits)| (address, Some(bits)));
+        let read = || {
+            let address: IpAddr = address.parse().ok()?;
+            let all = if address.is_ipv4() { 32 } else { 128 };
+            let bits = bits.map_or(Some(all), |bits| bits.parse::<u32>().ok())?;
+            // A port on `[::]` sees IPv4 peers as `::ffff:10.0.0.1`, and compares them as `10.0.0.1`.
+            match address.to_canonical() {
+                plain if plain == address => Network::with_prefix(address, bits),
+                plain => Network::with_prefix(plain, bits.checked_sub(96)?),
             }
         };
         read().ok_or("give an IP address, or a range such as 10.0.0.0/24")
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_ipv4_range_may_be_written_as_ipv6() {
+        let range = |text: &str| text.parse::<Network>();
+        assert_eq!(range("::ffff:10.0.0.1").unwrap(), range("10.0.0.1/32").unwrap());
+        assert_eq!(range("::ffff:10.0.0.0/120").unwrap(), range("10.0.0.0/24").unwrap());
+        assert_eq!(range("fd00::1").unwrap(), range("fd00::1/128").unwrap());
+        for bad in ["::ffff:10.0.0.0/24", "10.0.0.0/33", "10.0.0.0/", "db"] {
+            assert!(range(bad).is_err(), "{bad}");
+        }
     }
 }
