@@ -8,7 +8,7 @@ write_first_start_files() { # folder
     mkdir "$1"
     printf '%s\n' 'CREATE TABLE t (id int PRIMARY KEY);' 'COPY t FROM stdin;' 1 '\.' >"$1/1.sql"
     echo 'INSERT INTO t VALUES (2);' | gzip >"$1/2.sql.gz"
-    echo 'psql -U "$POSTGRES_USER" -d "$POSTGRES_DB" -c "INSERT INTO t VALUES (3)"' >"$1/3.sh"
+    echo '[ -n "$UNSET" ] || psql -U "$POSTGRES_USER" -d "$POSTGRES_DB" -c "INSERT INTO t VALUES (3)"' >"$1/3.sh"
 }
 
 serves_by_password() { # the sum of the rows
