@@ -80,7 +80,7 @@ impl Candidates {
         let is_everywhere = listen.ip().is_unspecified();
         let is_here = |address: &SocketAddr| {
             let ip = address.ip();
-            address.port() == listen.port() && if is_everywhere { is_own(ip) } else { ip == listen.ip() }
+            address.port() == listen.port() && if is_everywhere { is_own(address) } else { ip == listen.ip() }
         };
         let leads = |addresses: &Vec<SocketAddr>| match addresses.iter().any(is_here) {
             true => Leads::Here,
@@ -163,9 +163,15 @@ fn checked(address: String) -> Result<String, ServerError> {
     Ok(address)
 }
 
-/// Whether an address is one of this machine: only those can be bound.
-fn is_own(ip: IpAddr) -> bool {
-    !ip.is_unspecified() && UdpSocket::bind((ip, 0)).is_ok()
+/// Whether an address is one of this machine. With `ip_nonlocal_bind`, as beside a floating address, any can be bound.
+/// But IPv4 has no route from a foreign address, and IPv6 chooses none as a source.
+fn is_own(address: &SocketAddr) -> bool {
+    let ip = address.ip();
+    let is_routed = |socket: UdpSocket| match ip {
+        IpAddr::V4(_) => socket.connect(address).is_ok(),
+        IpAddr::V6(_) => source(address) == Some(ip),
+    };
+    !ip.is_unspecified() && UdpSocket::bind((ip, 0)).is_ok_and(is_routed)
 }
 
 /// The address that packets to `peer` would come from. To connect a datagram socket looks for the way and sends nothing.
