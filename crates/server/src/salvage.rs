@@ -1,5 +1,6 @@
 //! `meridian salvage`: lets a stopped node go on with what is left of damaged data that has no sound copy.
 
+use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 
 use futures::future::BoxFuture;
@@ -52,7 +53,21 @@ pub(crate) async fn unlock_stopped(path: &Path, keys: &KeyOptions) -> Result<Unl
             detail: format!("{} is not the data directory of a node", path.display()),
         });
     }
+    if let Some(warning) = ownership_warning(path, rustix::process::geteuid().as_raw()) {
+        eprintln!("meridian: {warning}");
+    }
     unlock(path, keys).await
+}
+
+/// Even a look at the engines writes files, and the node can't start with those of another user, such as root.
+fn ownership_warning(path: &Path, user: u32) -> Option<String> {
+    let data = path.join(DATA).metadata().ok().filter(|data| data.uid() != user)?;
+    Some(format!(
+        "this directory is another user's: before its node starts, run `chown -R {}:{} {}`",
+        data.uid(),
+        data.gid(),
+        path.display()
+    ))
 }
 
 /// Restores `CURRENT` and single bits of the manifest, and gives up the damaged keys and the lost writes of the folder
@@ -175,4 +190,19 @@ fn skip_lost_entries(folder: &Folder, is_confirmed: bool) -> Result<bool, Server
     note_salvage(&*folder.log).map_err(failed)?;
     gaps.into_iter().try_for_each(|gap| gap.skip(&*folder.data)).map_err(failed)?;
     Ok(true)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn another_user_is_told_to_give_the_files_back() {
+        let path = std::env::temp_dir().join(format!("meridian-owner-{}", std::process::id()));
+        std::fs::create_dir_all(path.join(DATA)).unwrap();
+        let owner = path.metadata().unwrap().uid();
+        assert_eq!(ownership_warning(&path, owner), None);
+        assert!(ownership_warning(&path, owner + 1).unwrap().contains(&format!("chown -R {owner}:")));
+        std::fs::remove_dir_all(&path).unwrap();
+    }
 }
