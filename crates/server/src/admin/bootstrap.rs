@@ -25,7 +25,8 @@ impl Admin {
         let _one_at_a_time = self.initialising.lock().await;
         let plan = match self.folder.plan().map_err(failed)? {
             Some(plan) => plan,
-            None if self.cluster().is_some() => return Err(AdminError::AlreadyInitialised),
+            // A node that has joined later, as after the loss of its folder, has no plan.
+            None if self.cluster().is_some() => return self.follow_rival(None).await,
             None => {
                 let proposed = tokio::select! {
                     nodes = self.gather() => self.propose(nodes?)?,
@@ -193,6 +194,12 @@ impl Admin {
         let gone = self.book.gone.lock().clone();
         let mut others = plan.nodes.clone();
         others.retain(|node| node.folder != self.folder.id && !gone.contains(&node.node));
+        // A repeated `init` may come after the nodes have moved.
+        for node in &mut others {
+            if let Some(known) = self.peers.record(node.node).filter(|known| known.folder == node.folder) {
+                node.address = known.address;
+            }
+        }
         if let Some(at) = others.iter().position(|node| Some(node.folder) == chooser(plan)) {
             let node = others.remove(at);
             self.tell(&node.address, requests[&node.node].clone()).await?;

@@ -219,6 +219,26 @@ async fn a_repeated_init_passes_over_nodes_that_have_left() {
     assert_eq!(admin.init().await.unwrap().cluster, ClusterId::new(7));
 }
 
+#[tokio::test]
+async fn a_node_that_has_joined_later_answers_init_with_its_cluster() {
+    let scratch = Scratch::new("init-after-joining");
+    let (_folder, admin) = scratch.start(address(4), Vec::new());
+    admin.admitted(Identity { cluster: ClusterId::new(7), node: NodeId::new(4) }, Vec::new());
+    assert_eq!(admin.init().await.unwrap().cluster, ClusterId::new(7));
+}
+
+#[tokio::test]
+async fn a_repeated_init_asks_nodes_at_their_present_addresses() {
+    let scratch = Scratch::new("init-after-moves");
+    let (folder, admin) = scratch.start(address(3), Vec::new());
+    admin.take_bootstrap(request_for(&folder)).unwrap();
+    admin.forget(BTreeSet::from([NodeId::new(1)]));
+    // Nobody listens on the discard port.
+    admin.peers.put(NodeAddress { node: NodeId::new(2), address: "127.0.0.1:9".into(), ..address(2) }, None);
+    let error = admin.init().await.unwrap_err().to_string();
+    assert!(error.contains("127.0.0.1:9"), "{error}");
+}
+
 /// I-3: an id belongs to a folder, not to an address.
 #[tokio::test]
 async fn a_node_that_lost_its_folder_is_not_given_its_old_id() {
