@@ -2,9 +2,11 @@
 
 use std::path::{Path, PathBuf};
 
+use x509_parser::certificate::X509Certificate;
+
 use crate::authority::CERTIFICATE;
 use crate::certificate::{parse, read_first};
-use crate::files::{entries, named};
+use crate::files::{REPLACED, entries, named};
 use crate::{Authority, Holder, Result};
 
 impl Authority {
@@ -17,6 +19,35 @@ impl Authority {
         let mut folders = entries(&self.folder)?;
         folders.retain(|folder| folder.join(CERTIFICATE).is_file() && is_own(folder));
         Ok(folders)
+    }
+
+    /// The replaced certificates of the same holders that are still valid. A holder may never have got a later one.
+    ///
+    /// # Errors
+    /// A file can't be read.
+    pub fn valid_predecessors(&self, certificates: &[PathBuf]) -> Result<Vec<PathBuf>> {
+        let (archive, revoked) = (self.folder.join(REPLACED), self.lists()?.revoked);
+        let (mut holders, mut paths) = (Vec::<Holder>::new(), Vec::<PathBuf>::new());
+        if !archive.is_dir() {
+            return Ok(paths);
+        }
+        for path in certificates {
+            let der = read_first(path)?;
+            holders.extend(Holder::of(&parse(path, &der)?));
+        }
+        for entry in entries(&archive)? {
+            paths.extend(if entry.is_dir() { entries(&entry)? } else { vec![entry] });
+        }
+        let is_valid = |certificate: &X509Certificate<'_>| {
+            Holder::of(certificate).is_some_and(|holder| holders.contains(&holder))
+                && self.has_issued(certificate)
+                && certificate.validity().is_valid()
+                && !revoked.contains_key(&certificate.serial.to_bytes_be())
+        };
+        paths.retain(|path| {
+            read_first(path).is_ok_and(|der| parse(path, &der).is_ok_and(|old| is_valid(&old)))
+        });
+        Ok(paths)
     }
 
     /// Gives each certificate of this authority, in its folder and in those of the machines, a successor with a new key.

@@ -89,6 +89,20 @@ fn a_renewal_keeps_names_and_old_pairs_and_passes_over_the_revoked() {
 }
 
 #[test]
+fn the_predecessors_of_a_certificate_are_named_until_they_are_revoked() {
+    let dir = Scratch::new("predecessors");
+    Authority::equip(&dir.0, &machines(&["one", "two"]), 1).unwrap();
+    let authority = Authority::open(&dir.0).unwrap();
+    let present = [authority.issue(&client("ann"), 1).unwrap(), dir.0.join("one/node.crt")];
+    assert!(authority.valid_predecessors(&present).unwrap().is_empty());
+    authority.renew(1).unwrap();
+    let old = authority.valid_predecessors(&present).unwrap();
+    assert_eq!(old, ["replaced/client.ann.crt", "replaced/one/node.crt"].map(|name| dir.0.join(name)));
+    authority.revoke(&old, 30).unwrap();
+    assert!(authority.valid_predecessors(&present).unwrap().is_empty());
+}
+
+#[test]
 fn an_authority_that_openssl_has_made_signs_and_revokes() {
     for (name, key) in [("ec", "ec -pkeyopt ec_paramgen_curve:P-256"), ("rsa", "rsa:2048")] {
         let dir = Scratch::new(name);

@@ -61,7 +61,18 @@ impl CertArgs {
             }
             CertCommand::Ca => return Ok(vec![Authority::create(&certs, long)?.1]),
             CertCommand::Renew => return Authority::open(&certs)?.renew(short),
-            CertCommand::Revoke { files } => return Ok(vec![Authority::open(&certs)?.revoke(&files, long)?]),
+            CertCommand::Revoke { files } => {
+                let authority = Authority::open(&certs)?;
+                let list = authority.revoke(&files, long)?;
+                // They are only named: nodes that still use one would be cut off.
+                for path in authority.valid_predecessors(&files)? {
+                    eprintln!(
+                        "meridian: {} is of the same holder, and stays valid until you revoke it too",
+                        path.display()
+                    );
+                }
+                return Ok(vec![list]);
+            }
             CertCommand::Node { hosts } => Holder::Node(hosts),
             CertCommand::Client { user } => Holder::Client(user),
             CertCommand::Standby => Holder::Standby,
