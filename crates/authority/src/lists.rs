@@ -5,6 +5,7 @@ use std::io::ErrorKind;
 use std::path::PathBuf;
 
 use rcgen::{CertificateRevocationListParams, KeyIdMethod, RevokedCertParams, SerialNumber};
+use x509_parser::extensions::{ParsedExtension, X509Extension};
 use x509_parser::time::ASN1Time;
 
 use crate::authority::LISTS;
@@ -39,11 +40,21 @@ impl Authority {
                 lists
                     .revoked
                     .extend(entries.map(|entry| (entry.serial().to_bytes_be(), entry.revocation_date)));
+            } else if list.extensions().iter().any(|extension| self.is_named_by(extension)) {
+                return Err(unusable(&path, "it is damaged"));
             } else {
                 lists.others += &pem(LABEL, &der);
             }
         }
         Ok(lists)
+    }
+
+    /// True for an extension that names this authority's key as the signer. Other authorities may share its name.
+    fn is_named_by(&self, extension: &X509Extension<'_>) -> bool {
+        let ParsedExtension::AuthorityKeyIdentifier(signer) = extension.parsed_extension() else {
+            return false;
+        };
+        signer.key_identifier.as_ref().is_some_and(|id| self.key_id.as_deref() == Some(id.0))
     }
 
     /// Adds certificates to the revocation list, and renews it, also in the machines' folders. Returns its path.

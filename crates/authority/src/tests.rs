@@ -130,6 +130,10 @@ fn a_revocation_keeps_other_lists_and_refuses_a_damaged_file() {
     let path = own.revoke(&[], 30).unwrap();
     let both = dir.read("ca.crl");
     assert!(both.ends_with(&other.read("ca.crl")) && both != other.read("ca.crl"));
-    fs::write(path, &both[..both.len() - 40]).unwrap();
+    fs::write(&path, &both[..both.len() - 40]).unwrap();
     assert!(own.revoke(&[], 30).is_err());
+    let mut changed = meridian_tls::pem::revocation_lists(&both).unwrap()[0].to_vec();
+    *changed.last_mut().unwrap() ^= 1;
+    fs::write(&path, files::pem("X509 CRL", &changed)).unwrap();
+    assert!(own.revoke(&[], 30).is_err() && own.renew(30).is_err());
 }
