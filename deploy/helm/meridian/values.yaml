@@ -30,7 +30,7 @@ tls:
   existingSecret: ""
   # An issuer of cert-manager, as in {name: meridian, kind: Issuer}. It must sign for this cluster alone.
   issuerRef: {}
-  # Further names by which clients reach the cluster.
+  # Further names and IP addresses by which clients reach the cluster.
   extraNames: []
 
 setup:

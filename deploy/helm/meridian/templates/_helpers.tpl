@@ -29,7 +29,16 @@
 {{- range $i := until (max 100 .Values.nodes | int) }}
 {{- $hosts = append $hosts (printf "%s-%d.%s-nodes" $name $i $name) }}
 {{- end }}
-{{- concat $hosts .Values.tls.extraNames | toJson }}
+{{- $addresses := include "meridian.addresses" . | fromJsonArray }}
+{{- range .Values.tls.extraNames }}{{ if not (has . $addresses) }}{{ $hosts = append $hosts . }}{{ end }}{{ end }}
+{{- toJson $hosts }}
+{{- end }}
+
+{{/* Its IP addresses, as JSON. Most clients do not look for an address among the names. */}}
+{{- define "meridian.addresses" -}}
+{{- $addresses := list "127.0.0.1" }}
+{{- range .Values.tls.extraNames }}{{ if regexMatch "^[0-9.]+$|:" . }}{{ $addresses = append $addresses . }}{{ end }}{{ end }}
+{{- toJson $addresses }}
 {{- end }}
 
 {{/* The volume of certificates. Takes the chart, the secret's suffix and the files' stem. Keys that others can read are refused. */}}

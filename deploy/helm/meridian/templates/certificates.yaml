@@ -1,5 +1,6 @@
 {{- $name := include "meridian.name" . }}
 {{- $hosts := include "meridian.hosts" . | fromJsonArray }}
+{{- $addresses := include "meridian.addresses" . | fromJsonArray }}
 {{- if and .Values.tls.existingSecret .Values.tls.issuerRef }}
 {{- fail "set tls.existingSecret or tls.issuerRef, not both" }}
 {{- else if .Values.tls.issuerRef }}
@@ -17,7 +18,7 @@ spec:
   {{- if eq $holder "node" }}
   usages: [digital signature, client auth, server auth]
   dnsNames: {{ toJson $hosts }}
-  ipAddresses: [127.0.0.1]
+  ipAddresses: {{ toJson $addresses }}
   {{- else }}
   usages: [digital signature, client auth]
   {{- end }}
@@ -37,7 +38,7 @@ spec:
 {{- $trusted := get $secrets.authority "ca.crt" }}
 {{- $authority := buildCustomCert $trusted (get $secrets.authority "ca.key") }}
 {{- if not $secrets.certs }}
-{{- $new := genSignedCert "node" (list "127.0.0.1") $hosts 3650 $authority }}
+{{- $new := genSignedCert "node" $addresses $hosts 3650 $authority }}
 {{- $_ := set $secrets "certs" (dict "ca.crt" $trusted "node.crt" (b64enc $new.Cert) "node.key" (b64enc $new.Key)) }}
 {{- end }}
 {{- if not $secrets.root }}
