@@ -85,9 +85,14 @@ pub struct Moment {
 }
 
 impl Moment {
+    /// The middle of the node's bound on UTC.
+    fn bounded_time(&self) -> Option<Timestamp> {
+        self.utc?.now(self.mono).map(TtInterval::midpoint)
+    }
+
     /// The best guess of UTC, towards which a keeper steers.
     fn time_of_day(&self) -> Timestamp {
-        self.utc.and_then(|utc| utc.now(self.mono)).map_or(self.system, TtInterval::midpoint)
+        self.bounded_time().unwrap_or(self.system)
     }
 }
 
@@ -343,9 +348,15 @@ impl ClusterTime {
     }
 
     fn answer(&mut self, moment: &Moment) -> TimeAnswer {
-        let (mono, system, follows) = (moment.mono, moment.time_of_day(), self.config.follows_jumps);
+        let (mono, follows) = (moment.mono, self.config.follows_jumps);
+        // A node that reads UTC needs the keepers near it. Its system clock could lead them too far to come back, so
+        // it stands by its own clock while its source fails.
+        let system = if self.uses_utc() { moment.bounded_time() } else { Some(moment.time_of_day()) };
         let telling = self.own_keeper(moment).map(|keeper| {
-            keeper.see_system(system, follows, mono);
+            if let Some(system) = system {
+                keeper.see_system(system, follows, mono);
+            }
+            let system = system.unwrap_or(keeper.clock(mono));
             keeper.tell(system, mono)
         });
         let now = self.reading.and_then(|reading| reading.now(mono));

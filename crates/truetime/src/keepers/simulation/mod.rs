@@ -113,6 +113,26 @@ fn former_keepers_take_over_again_after_a_day_on_utc() {
 }
 
 #[test]
+fn keepers_that_read_utc_stay_near_it_while_its_source_fails() {
+    for restarts in [false, true] {
+        let mut world = World::new(1, 3, 3, None);
+        for at in world.all() {
+            world.machines[at].system_offset = 5 * SECOND as i64;
+            world.machines[at].utc = Some((MS, 0));
+            world.start(at);
+        }
+        heal(&mut world).unwrap();
+        if restarts {
+            world.all().into_iter().for_each(|at| world.start(at));
+        }
+        world.machines.iter_mut().for_each(|machine| machine.utc = None);
+        world.run(15 * SECOND).unwrap();
+        world.machines.iter_mut().for_each(|machine| machine.utc = Some((MS, 0)));
+        heal(&mut world).unwrap();
+    }
+}
+
+#[test]
 fn a_lone_node_has_its_time_soon_after_a_clean_stop() {
     let mut world = World::new(1, 1, 1, None);
     world.start(0);
