@@ -383,6 +383,7 @@ impl DisciplinedClock {
             return self.checks.objection;
         }
         Some(match self.cluster.snapshot(self.snapshot, mono).and_then(|snapshot| snapshot.now(mono)) {
+            Some(now) if uses_masters => Unsure::SourcesApart { epsilon: now.epsilon() },
             Some(now) => Unsure::EpsilonTooLarge { epsilon: now.epsilon() },
             None if self.masters.is_empty() && self.cluster.set().needs_utc() => Unsure::NoSource,
             None if self.cluster.status(mono).has_stepped => Unsure::KeepersStepped,

@@ -16,6 +16,11 @@ pub enum Unsure {
         /// What it would be.
         epsilon: Duration,
     },
+    /// The node reads both UTC and the keepers, and no interval within the limit covers both.
+    SourcesApart {
+        /// That of their hull.
+        epsilon: Duration,
+    },
     /// Agreements contradicted each other: the node's own oscillator is beyond the drift bound (or a majority of
     /// masters lied).
     Drifting,
@@ -75,6 +80,11 @@ impl std::fmt::Display for Unsure {
                 d.reporting, d.agreeing, d.needed
             ),
             Unsure::EpsilonTooLarge { epsilon } => write!(f, "epsilon of {epsilon:?} is above its limit"),
+            Unsure::SourcesApart { epsilon } => write!(
+                f,
+                "epsilon of {epsilon:?} is above its limit: it covers both UTC and the cluster's own time; if `meridian \
+                 clock source` shows the source `cluster`, restart the node without --time-masters or --clock"
+            ),
             Unsure::Drifting => {
                 f.write_str("the time source has stepped, or the node's oscillator drifts beyond its bound")
             }

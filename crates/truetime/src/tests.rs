@@ -466,6 +466,26 @@ proptest! {
 }
 
 #[test]
+fn a_node_whose_utc_is_far_from_the_keepers_says_so() {
+    let (mut world, node) = (World::new(1), NodeId::new(1));
+    let (ahead, mono) = (world.absolute() + Duration::from_secs(5), world.mono());
+    let memory = KeeperMemory { clock: ahead, ceiling: ahead, refused: None, is_quiet: true };
+    world.clock.join(node, 7, SourceSet::first([node]), Some(memory), mono);
+    for _ in 0..4 {
+        world.second();
+        let (system, mono) = (world.absolute(), world.mono());
+        world.clock.with_cluster(system, mono, |cluster, moment| {
+            assert!(cluster.poll(moment).is_empty());
+            let memory = cluster.begin_store(mono).unwrap();
+            cluster.end_store(memory);
+        });
+        world.clock.step(ClockInput::Kept, mono);
+    }
+    let why = world.unsure().unwrap().to_string();
+    assert!(why.contains("both UTC and the cluster's own time"), "{why}");
+}
+
+#[test]
 fn a_lone_node_without_masters_keeps_its_own_time() {
     let (node, system) = (NodeId::new(1), |mono: Mono| Timestamp::from_nanos(EPOCH + mono.as_nanos()));
     let (mut clock, mut mono) = (DisciplinedClock::new(ClockConfig::new(Vec::new(), POLL)), Mono::default());
