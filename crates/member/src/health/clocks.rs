@@ -8,6 +8,9 @@ use super::{Alert, Cause, Obstacle, Survey};
 /// A smaller lead, such as that of a leap second, is slewed away within two hours.
 const LEAD_MAX: Duration = Duration::from_secs(2);
 
+/// The keepers follow a smaller step of their system clocks in any case.
+const SYSTEM_AHEAD_MAX: Duration = Duration::from_secs(10);
+
 pub(super) fn alerts(survey: &Survey<'_>) -> Vec<Alert> {
     let of_nodes = survey.statuses().filter_map(|(node, status)| alert(node, status));
     of_nodes.chain(time_ahead(survey)).chain(keepers_far(survey)).collect()
@@ -44,6 +47,19 @@ fn silence(status: &NodeStatus) -> Option<String> {
     Some(format!("as a keeper of time it does not answer yet: {}", keeping.silence))
 }
 
+/// A minority of such keepers has no effect, so nothing else shows them before the one that makes a majority.
+fn system_ahead(node: NodeId, status: &NodeStatus) -> Option<String> {
+    let is_keeper = status.clock.keeping.as_ref()?.keepers.contains(&node);
+    let (_, latest) = status.clock.interval?;
+    let ahead = status.clock.source?.since(latest);
+    (is_keeper && ahead > SYSTEM_AHEAD_MAX).then(|| {
+        format!(
+            "its system clock is {} s ahead of the cluster's time, which stops or jumps there if most keepers' are",
+            ahead.as_millis() / 1_000
+        )
+    })
+}
+
 fn alert(node: NodeId, status: &NodeStatus) -> Option<Alert> {
     if status.clock.interval.is_none() {
         let text = format!("its clock is unsure: {}", status.clock.unsure);
@@ -51,6 +67,9 @@ fn alert(node: NodeId, status: &NodeStatus) -> Option<Alert> {
     }
     if let Some(text) = silence(status) {
         return Some(Alert::of_node(node, Cause::KeeperSilent, text));
+    }
+    if let Some(text) = system_ahead(node, status) {
+        return Some(Alert::of_node(node, Cause::KeeperAhead, text));
     }
     let (other, offset_ns) = status.clock.contradictions.first()?;
     let (gap, side) =
@@ -100,6 +119,20 @@ mod tests {
         let mut status = well();
         status.clock.keeping = Some(KeepingStatus { silence: "it waits".into(), ..sound });
         assert_eq!(obstacle(&status).map(|obstacle| obstacle.cause), Some(Cause::KeeperSilent));
+    }
+
+    #[test]
+    fn a_keeper_whose_system_clock_is_far_ahead_raises_an_alert_and_stays_ready() {
+        let (keeper, other) = (NodeId::new(1), NodeId::new(2));
+        let cause = |node: NodeId, seconds: u64| {
+            let mut status = well();
+            status.clock.keeping = Some(KeepingStatus { keepers: vec![keeper], ..KeepingStatus::default() });
+            status.clock.source = Some(Timestamp::ZERO + Duration::from_secs(seconds));
+            assert!(obstacle(&status).is_none());
+            alert(node, &status).map(|alert| alert.cause)
+        };
+        assert_eq!(cause(keeper, 3_600), Some(Cause::KeeperAhead));
+        assert_eq!((cause(keeper, 9), cause(other, 3_600)), (None, None));
     }
 
     #[test]

@@ -99,6 +99,8 @@ pub enum Cause {
     ClocksDiffer,
     /// A keeper of the cluster's time promises nothing.
     KeeperSilent,
+    /// A keeper's system clock is far ahead of the cluster's time.
+    KeeperAhead,
     /// The cluster's own time is ahead of the system clocks.
     TimeAhead,
     /// Most keepers are in another region than some node, whose commits wait for them.
