@@ -231,7 +231,10 @@ impl Member {
 
 fn not_ready(is_utc: bool, awaited: &[NodeId]) -> String {
     match awaited {
-        [] => "the source stays: the keepers' time is too far from UTC".to_owned(),
+        [] => {
+            "the source stays: another command has ended the change, or the keepers' time is too far from UTC"
+                .to_owned()
+        }
         _ if is_utc => format!(
             "the source stays, because of {}: each node must run with --time-masters or --clock, and have a bound on \
              UTC within 250 ms of the cluster's time",
