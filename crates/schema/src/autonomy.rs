@@ -35,13 +35,8 @@ fn refusal(message: String, hint: &'static str) -> SqlError {
 }
 
 impl DdlServices {
-    /// Refuses autonomy that the cluster cannot give: when it is set, and for each region that is added later.
-    pub(crate) async fn check_autonomy(
-        &self,
-        before: Option<&Regions>,
-        after: Option<&Regions>,
-    ) -> Result<()> {
-        let Some(after) = after.filter(|after| after.autonomy.is_some()) else { return Ok(()) };
+    /// Fails in a cluster in which no region can have autonomy.
+    pub(crate) fn check_cluster_for_autonomy(&self) -> Result<()> {
         if self.kv.site_role() != SiteRole::Alone {
             let message = "a cluster with a standby cannot have regional autonomy".to_owned();
             return Err(refusal(message, "End the pair with `meridian standby detach`.")
@@ -55,6 +50,17 @@ impl DdlServices {
             )
             .with_detail("A region that is cut off from the keepers would have no time."));
         }
+        Ok(())
+    }
+
+    /// Refuses autonomy that the cluster cannot give: when it is set, and for each region that is added later.
+    pub(crate) async fn check_autonomy(
+        &self,
+        before: Option<&Regions>,
+        after: Option<&Regions>,
+    ) -> Result<()> {
+        let Some(after) = after.filter(|after| after.autonomy.is_some()) else { return Ok(()) };
+        self.check_cluster_for_autonomy()?;
         let checked = before.filter(|before| before.autonomy.is_some());
         let new: Vec<&String> =
             after.all.iter().filter(|r| checked.is_none_or(|c| !c.all.contains(*r))).collect();

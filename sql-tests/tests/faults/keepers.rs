@@ -14,6 +14,10 @@ async fn regional_autonomy_needs_utc() {
     let client = connect(&cluster.url(0)).await.unwrap();
     client.batch_execute(r#"CREATE DATABASE shop PRIMARY REGION "default""#).await.unwrap();
     eventually(AUTONOMY, PATIENCE, || async { client.batch_execute(AUTONOMY).await.is_ok() }).await;
+    let backups = cluster.folder(0).with_file_name("backups");
+    std::fs::create_dir(&backups).unwrap();
+    let location = format!("'file://{}'", backups.display());
+    client.batch_execute(&format!("BACKUP DATABASE shop INTO {location}")).await.unwrap();
     let refusal = cluster.ask(0, OWN_TIME).await.unwrap_err();
     assert!(refusal.contains("regional autonomy needs UTC"), "{refusal}");
 
@@ -23,6 +27,10 @@ async fn regional_autonomy_needs_utc() {
     let error = error.as_db_error().unwrap();
     assert_eq!(error.code().code(), "55000");
     assert!(error.message().contains("keeps its own time"), "{error}");
+
+    client.batch_execute(&format!("RESTORE DATABASE shop FROM {location} INTO copy")).await.unwrap();
+    let autonomy = "SELECT autonomy::text FROM meridian.database_regions WHERE database = 'copy'";
+    assert_eq!(client.query_one(autonomy, &[]).await.unwrap().get::<_, Option<String>>(0), None);
 }
 
 /// Replicas move sooner than the keepers change, so a command that waited only for them would leave the node a keeper.

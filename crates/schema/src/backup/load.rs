@@ -25,7 +25,7 @@ use super::rows::Pages;
 use super::slices::Loader;
 use super::source::Rows;
 use super::write::{chain_up_to, counter_key, past};
-use super::{file_error, large_objects};
+use super::{file_error, large_objects, omissions};
 use crate::jobs::crew::{Work, decode};
 use crate::jobs::{Directive, Running, is_outage};
 use crate::planted::{self, Bug};
@@ -348,6 +348,7 @@ async fn restore(
     let mut changes = foreign_key::parents(&latest, outside, TableId(0))?;
     let of_roles = if is_copy { Vec::new() } else { landed.role_changes(&latest) };
     let fills_database = landed.keep_present(&latest);
+    omissions::omit_autonomy(services, &mut landed.changes);
     // A role or a database that another session changes at this very moment is not overwritten: the job begins again.
     let planned_on = (fills_database || !of_roles.is_empty()).then(|| latest.version());
     changes.extend(landed.changes.into_iter().chain(of_roles));

@@ -343,6 +343,9 @@ impl DdlServices {
         landing.notices().iter().for_each(|notice| self.note(notice.clone()));
         sequences::warn_if_behind(self, manifest, &carried, &landing, now).await?;
         omissions::notices(manifest, &plan).into_iter().for_each(|notice| self.note(notice));
+        omissions::of_autonomy(self, carried.snapshot(), &plan)
+            .into_iter()
+            .for_each(|notice| self.note(notice));
         let queued = self.queued(JobWork::Restore, None, "", &self.statement_text).await?;
         let id = self.run_apart(queued, JobPhase::Restore, plan.to_bytes()).await?;
         let rows = self.job(id).await?.map_or(0, |job| job.rows_done);

@@ -2,7 +2,7 @@
 //! would harm the original. So these are only named, and people decide.
 
 use meridian_backup::{BackupPlan, Manifest, Omission, Omissions, RestorePlan, Scope};
-use meridian_catalog::Job;
+use meridian_catalog::{CatalogChange, CatalogSnapshot, DatabaseId, Job};
 use meridian_datum::Result;
 use meridian_keys::SystemKey;
 use meridian_types::Timestamp;
@@ -71,4 +71,31 @@ pub(super) fn notices(manifest: &Manifest, plan: &RestorePlan) -> Vec<String> {
         notices.push("settings of the cluster are not restored: SET CLUSTER SETTING sets them".to_owned());
     }
     notices
+}
+
+/// Takes regional autonomy from restored databases, if this cluster can't give it. A refusal would withhold their rows.
+pub(super) fn omit_autonomy(services: &DdlServices, changes: &mut [CatalogChange]) {
+    if services.check_cluster_for_autonomy().is_ok() {
+        return;
+    }
+    for change in changes {
+        if let CatalogChange::CreateDatabase(database) | CatalogChange::ReplaceDatabase(database) = change {
+            database.notes.regions.iter_mut().for_each(|regions| regions.autonomy = None);
+        }
+    }
+}
+
+/// The notice that [`omit_autonomy`] will change something.
+pub(super) fn of_autonomy(
+    services: &DdlServices,
+    then: &CatalogSnapshot,
+    plan: &RestorePlan,
+) -> Option<String> {
+    let is_wanted = |database: DatabaseId| {
+        plan.kind == Scope::CLUSTER || (plan.kind == Scope::DATABASES && plan.objects.contains(&database.0))
+    };
+    let refusal = services.check_cluster_for_autonomy().err()?;
+    then.autonomous()
+        .any(|(database, ..)| is_wanted(database))
+        .then(|| format!("regional autonomy is not restored: {}", refusal.message))
 }
