@@ -69,9 +69,18 @@ enum StreamEvent {
     Silence,
 }
 
+/// Each kind of stream has its own places and its own queue, so that a voter never waits for paced copies.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Kind {
+    /// The receiver is read-only, as every new replica is at first.
+    Copy,
+    CatchUp,
+}
+
 struct Sending {
     to: NodeId,
     group: GroupId,
+    kind: Kind,
     events: mpsc::UnboundedSender<StreamEvent>,
 }
 
@@ -120,8 +129,8 @@ pub(crate) struct Snapshots {
     counters: Arc<Counters>,
     next_id: AtomicU64,
     sending: Mutex<BTreeMap<u64, Sending>>,
-    /// The streams that wait for one of those to end. Locked after `sending`.
-    queued: Mutex<VecDeque<(GroupId, NodeId)>>,
+    /// The streams that wait for one of those to end, by [`Kind`]. Locked after `sending`.
+    queued: Mutex<[VecDeque<(GroupId, NodeId)>; 2]>,
     /// `None` while no job handles them.
     arrivals: Mutex<Option<VecDeque<Arrival>>>,
     /// Chunks are stored and discarded under this lock, so that two streams of a group cannot mix.
@@ -168,7 +177,7 @@ impl Snapshots {
 
     /// Tells the streams to a peer that the connection broke.
     pub(crate) fn peer_lost(&self, peer: NodeId) {
-        self.queued.lock().retain(|(_, to)| *to != peer);
+        self.queued.lock().iter_mut().for_each(|queue| queue.retain(|(_, to)| *to != peer));
         for stream in self.sending.lock().values().filter(|s| s.to == peer) {
             // The stream may have ended meanwhile.
             stream.events.send(StreamEvent::PeerLost).ok();

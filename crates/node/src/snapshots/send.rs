@@ -14,7 +14,7 @@ use meridian_types::{GroupId, NodeId};
 use tokio::sync::mpsc;
 
 use super::listener::Listener;
-use super::{STREAM_TIMEOUT, Sending, Snapshots, StreamEvent, place_of};
+use super::{Kind, STREAM_TIMEOUT, Sending, Snapshots, StreamEvent, place_of};
 use crate::background::Hurry;
 use crate::disk::Disk;
 use crate::disk::snapshot_rows::{CHUNK_BYTES, Chunks, Contents, Place};
@@ -26,7 +26,7 @@ tunable! {
     /// Chunks that a stream may always have unacknowledged: 4 MiB.
     const WINDOW: u32 = 16, small = 2;
 
-    /// Streams that one node sends at a time.
+    /// Streams of each [`Kind`] that one node sends at a time.
     const STREAMS_MAX: usize = 4, small = 2;
 }
 
@@ -60,6 +60,10 @@ pub(super) enum StreamError {
     Unsettled,
 }
 
+fn has_place(sending: &BTreeMap<u64, Sending>, kind: Kind) -> bool {
+    !STREAMS_MAX.is_reached_by(sending.values().filter(|stream| stream.kind == kind).count())
+}
+
 impl Snapshots {
     /// Like [`Snapshots::start`], if `to` is a member.
     pub(crate) fn send_to_member(self: &Arc<Self>, host: &dyn Host, to: NodeId, group: GroupId) {
@@ -74,9 +78,9 @@ impl Snapshots {
         }
     }
 
-    fn start_queued(self: &Arc<Self>, host: &dyn Host) {
-        while self.sending.lock().len() < STREAMS_MAX.get() {
-            let Some((group, to)) = self.queued.lock().pop_front() else { return };
+    fn start_queued(self: &Arc<Self>, host: &dyn Host, kind: Kind) {
+        while has_place(&self.sending.lock(), kind) {
+            let Some((group, to)) = self.queued.lock()[kind as usize].pop_front() else { return };
             self.send_to_member(host, to, group);
         }
     }
@@ -95,6 +99,10 @@ impl Snapshots {
         if host.is_stopped() || host.cells().get(group).is_some_and(is_unsound) {
             return;
         }
+        let is_read_only = |cell: Arc<Cell>| {
+            cell.core.lock().replica.descriptor().replicas.contains(&(to, MemberKind::ReadOnly))
+        };
+        let kind = if host.cells().get(group).is_some_and(is_read_only) { Kind::Copy } else { Kind::CatchUp };
         let id = self.next_id.fetch_add(1, Ordering::Relaxed);
         // Bounded by the chunks under way.
         let (sender, events) = mpsc::unbounded_channel();
@@ -104,14 +112,15 @@ impl Snapshots {
             if is_under_way {
                 return;
             }
-            if STREAMS_MAX.is_reached_by(sending.len()) {
-                let mut queued = self.queued.lock();
+            if !has_place(&sending, kind) {
+                let mut queues = self.queued.lock();
+                let queued = &mut queues[kind as usize];
                 if queued.len() < QUEUED_MAX && !queued.contains(&(group, to)) {
                     queued.push_back((group, to));
                 }
                 return;
             }
-            sending.insert(id, Sending { to, group, events: sender });
+            sending.insert(id, Sending { to, group, kind, events: sender });
         }
         let snapshots = self.clone();
         // Ends when the peer is lost for too long or the node stops.
@@ -128,7 +137,7 @@ impl Snapshots {
                 }
             }
             snapshots.sending.lock().remove(&id);
-            snapshots.start_queued(&*host);
+            snapshots.start_queued(&*host, kind);
         });
     }
 

@@ -103,6 +103,22 @@ fn a_stream_goes_on_after_a_lost_offer_and_a_lost_chunk() {
     assert!(cluster.node(0).counters().snapshots_resumed.get() > 0);
 }
 
+/// The receiver of the copies never answers, so each of them keeps its place.
+#[test]
+fn a_voter_does_not_wait_for_the_copies_of_new_replicas() {
+    let cluster = Cluster::empty(2, NodeOptions::default());
+    let (sender, absent) = (cluster.node(0), node_id(2));
+    let send = |group: u64, to, kind| {
+        let replicas = vec![(node_id(0), MemberKind::Voter), (to, kind)];
+        let descriptor = ShardDescriptor { replicas, ..shard(group, &group.to_string()) };
+        sender.bootstrap_group(&descriptor, false).unwrap();
+        sender.inner.snapshots.start(&sender.inner, descriptor.group, to);
+    };
+    (10..22).for_each(|group| send(group, absent, MemberKind::ReadOnly));
+    send(30, node_id(1), MemberKind::Voter);
+    eventually("the voter has its replica", || cluster.node(1).replica_status(GroupId::new(30)));
+}
+
 #[test]
 fn large_shards_that_were_split_off_come_one_by_one() {
     let shards = [("z", GroupId::new(2)), ("m", GroupId::new(3)), ("a", GROUP)];
