@@ -203,7 +203,17 @@ impl Gateway {
         keys: Vec<Key>,
         change: impl Fn(Vec<Option<Bytes>>) -> Result<Vec<KvWrite>, KvError>,
     ) -> Result<(), KvError> {
-        let mut attempts = Attempts::of(self);
+        self.update_as(None, keys, change).await
+    }
+
+    /// Like [`Gateway::update`], with the age of `retry_of`.
+    pub(crate) async fn update_as(
+        &self,
+        retry_of: Option<TxnId>,
+        keys: Vec<Key>,
+        change: impl Fn(Vec<Option<Bytes>>) -> Result<Vec<KvWrite>, KvError>,
+    ) -> Result<(), KvError> {
+        let mut attempts = Attempts { retry_of, ..Attempts::of(self) };
         loop {
             let txn = attempts.begin();
             let changed = async {

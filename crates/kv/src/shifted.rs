@@ -10,7 +10,7 @@ use meridian_kv_api::{Kv, KvError, KvWrite, Locking, ReadBound, ReadOnlyOptions,
 use meridian_standby::frontier::IngestLease;
 use meridian_standby::view::View;
 use meridian_standby::{FrontierRecord, History, SiteState, view};
-use meridian_types::{Duration, Key, Timestamp};
+use meridian_types::{Duration, Key, Timestamp, TxnId};
 
 use crate::gateway::{Core, Gateway};
 use crate::planted::Planted;
@@ -167,8 +167,12 @@ impl Gateway {
                 // No node writes records before the shift is complete, so the snapshot holds while these three are unchanged.
                 let overtaken =
                     || KvError::Unavailable { detail: "another node has completed the time shift".into() };
+                // Prepared transactions hold their tables' descriptors, and cannot end before a node serves.
+                let finisher = self.core.next_id(None).map(TxnId::finisher);
                 gateway
-                    .update(keys, |found| if found == stored { Ok(writes.clone()) } else { Err(overtaken()) })
+                    .update_as(finisher, keys, |found| {
+                        if found == stored { Ok(writes.clone()) } else { Err(overtaken()) }
+                    })
                     .await?;
                 tracing::warn!(
                     ?by,

@@ -173,6 +173,8 @@ impl Run {
         }
         self.execute("CREATE INDEX ON t (v, k)")?;
         self.execute("SELECT nextval('s') FROM generate_series(1, 50)")?;
+        // The shift has to rewrite a descriptor of the future, which the prepared transaction holds.
+        self.execute("CREATE INDEX ON prepared (k)")?;
         self.execute("BEGIN; INSERT INTO prepared VALUES (1); PREPARE TRANSACTION 'ahead'")
     }
 
