@@ -1,6 +1,6 @@
 //! What a node knows of the keepers' clocks, and what follows for a majority of them.
 
-use meridian_types::{Duration, Timestamp, TtInterval};
+use meridian_types::{Duration, Timestamp, TtInterval, limits};
 
 use super::planted::{Bug, Bugs};
 use super::{PROMISE, RATE_BOUND_PPM};
@@ -25,6 +25,11 @@ impl Seen {
         let most = if bugs.has(Bug::NoRoundTrip) { least } else { most };
         let earliest = self.time + least.saturating_sub(drift_allowance(least, ppm));
         TtInterval::new(earliest, self.time + most + drift_allowance(most, ppm))
+    }
+
+    /// A late answer, as after a keeper's pause, is too wide for a reading, and would displace promises that still hold.
+    pub(super) fn is_late(&self, bugs: Bugs) -> bool {
+        self.received.since(self.begin(bugs)) >= limits::EPSILON_MAX + limits::EPSILON_MAX
     }
 
     /// The moment from which its promise is counted.

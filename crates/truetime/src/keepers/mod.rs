@@ -371,7 +371,7 @@ impl ClusterTime {
         let Some(telling) = answer.telling else { return };
         let seen = |time| Seen { sent, received, time };
         peer.told.add(seen(telling.clock), bugs);
-        if telling.is_promise {
+        if telling.is_promise && !seen(telling.clock).is_late(bugs) {
             peer.promised.add(seen(telling.clock), bugs);
         }
         match telling.system {

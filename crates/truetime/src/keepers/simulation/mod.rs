@@ -97,6 +97,21 @@ fn a_reading_is_a_round_trip_and_at_most_a_millisecond_wide() {
 }
 
 #[test]
+fn late_answers_do_not_widen_a_reading() {
+    let mut world = founded(0, None).unwrap();
+    world.run(10 * SECOND).unwrap();
+    let links = world.links.clone();
+    world.links[0].fill(Some(1_200 * MS));
+    for _ in 0..20 {
+        world.run(100 * MS).unwrap();
+        let epsilon = world.reading(0).unwrap().epsilon();
+        assert!(epsilon <= Duration::from_millis(5), "{epsilon:?}");
+    }
+    world.links = links;
+    heal(&mut world).unwrap();
+}
+
+#[test]
 fn time_returns_within_eleven_seconds_of_a_loss_of_power() {
     let mut world = founded(0, None).unwrap();
     set_systems(&mut world, -(3_600 * SECOND as i64));
