@@ -165,7 +165,7 @@ def pause_a_job(turn: Round, world: World) -> None:
             until("the job begins", partial(world.ask, job))
             with primary.paused(node):
                 time.sleep(PAUSE_SECONDS)
-                # Under `small` a restore rests after every other row, so with brakes it would take many minutes.
+                # Under `small` a restore rests after every other row, so with brakes it would take minutes.
                 turn.brake(False)
                 until("the job succeeds", partial(world.ask, f"{job} AND state = 'succeeded'"))
         primary.await_clients()

@@ -19,6 +19,8 @@ from world import OPEN_JOBS, World, user_of
 STAGES = [("state = 'running'", 0), ("state = 'running'", 1), ("rows_done > 0", 0), ("rows_done > 0", 2)]
 # These make each job slow enough to be met.
 BRAKES = {"schema_changes.rest": "'1500ms'", "backups.bytes_per_second": "'1MB'"}
+# Under `small` a job rests after every few rows, also while it counts them, and would miss each deadline.
+SMALL_BRAKES = BRAKES | {"schema_changes.rest": "'100ms'"}
 # PostgreSQL's errors for a change that does not suit the present schema.
 UNSUITED = ("0A", "2B", "42", "55")
 
@@ -105,7 +107,7 @@ class Round:
             change.result()
 
     def brake(self, is_on: bool) -> None:
-        for setting, value in BRAKES.items():
+        for setting, value in (SMALL_BRAKES if self.world.plan.variants else BRAKES).items():
             self.world.ask(f"SET CLUSTER SETTING {setting} = {value if is_on else 'DEFAULT'}")
 
 
