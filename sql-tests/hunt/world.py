@@ -15,7 +15,20 @@ from typing import TYPE_CHECKING, Any, TypeVar
 
 import psycopg
 from cluster import DATABASE, OWNER, PATIENCE_SECONDS, SECOND_POSTGRES, Cluster, Database
-from faults import IN_DOUBT, PASSING, REFUSALS, TOO_OLD, UNSUPPORTED, Fault, State, described, expect_equal, sqlstate
+from faults import (
+    IN_DOUBT,
+    LOST_LOCKS,
+    OF_OUTAGES,
+    PASSING,
+    REFUSALS,
+    TOO_OLD,
+    UNSUPPORTED,
+    Fault,
+    State,
+    described,
+    expect_equal,
+    sqlstate,
+)
 from feature import Feature, Sql, features
 from pairs.pair import run, until
 from replay import Outcome, Transaction
@@ -130,7 +143,8 @@ class World:
 
     def tolerate(self, error: psycopg.Error, check: str, since: float | None = None) -> None:
         """Raises a fault for an unlisted error, or for one that has lasted too long."""
-        if not sqlstate(error).startswith(PASSING + self.errors):
+        has_lost_locks = set(OF_OUTAGES) <= set(self.errors) and LOST_LOCKS in str(error)
+        if not (has_lost_locks or sqlstate(error).startswith(PASSING + self.errors)):
             raise Fault(f"{check} {sqlstate(error)}", error) from error
         if since and time.monotonic() > since + PATIENCE_SECONDS:
             raise Fault(f"{check} outage", error) from error
