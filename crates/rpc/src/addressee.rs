@@ -4,7 +4,7 @@
 //! Invariant: a node neither acts on nor answers a call that names another node or cluster. Calls that name none come
 //! from an operator, from a node that is joining, or from release 0.5.
 
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use meridian_types::{ClusterId, NodeId};
 use tonic::codegen::http::HeaderMap;
@@ -57,6 +57,8 @@ impl Addressee {
 pub(crate) enum Addressing {
     /// The client asks any node that has the address.
     Anyone,
+    /// The client asks any node until it has learned which one has the address, and then only that one.
+    First(Arc<OnceLock<Addressee>>),
     /// The function returns `None` while the caller does not know its own cluster.
     To(Arc<dyn Fn() -> Option<Addressee> + Send + Sync>),
 }
@@ -69,8 +71,14 @@ impl Addressing {
 
 impl Interceptor for Addressing {
     fn call(&mut self, mut request: Request<()>) -> Result<Request<()>, Status> {
-        if let Addressing::To(find) = self {
-            let addressee = find().ok_or_else(|| Status::unavailable("this node is not serving yet"))?;
+        let addressee = match self {
+            Addressing::Anyone => None,
+            Addressing::First(first) => first.get().copied(),
+            Addressing::To(find) => {
+                Some(find().ok_or_else(|| Status::unavailable("this node is not serving yet"))?)
+            }
+        };
+        if let Some(addressee) = addressee {
             request.metadata_mut().insert(FIELD, addressee.text().parse().expect("digits suit a field"));
         }
         Ok(request)

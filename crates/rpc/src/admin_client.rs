@@ -1,6 +1,6 @@
 //! Client of the administrative service.
 
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use async_trait::boxed;
@@ -15,7 +15,8 @@ use tonic::{Code, Status};
 use crate::addressee::{self, Addressee, Addressing};
 use crate::admin::{
     AdminError, BootstrapRequest, CatalogNews, Departure, DrainOptions, Drained, InitReply, JoinReply,
-    JoinRequest, NodeAddress, NodeStatus, RecoverOptions, SessionStatus, Signal, TransactionStatus,
+    JoinRequest, NO_REPLICAS, NodeAddress, NodeStatus, RecoverOptions, SessionStatus, Signal,
+    TransactionStatus,
 };
 use crate::dial;
 use crate::grpc::tunnels::{Connector, Detour};
@@ -94,6 +95,20 @@ impl AdminClient {
     /// Outside of a tokio runtime.
     pub fn new(address: &str, security: &Security, timeout: Duration) -> Result<Self, AdminError> {
         Self::routed(address, security, timeout, Addressing::Anyone, Arc::new(|| None))
+    }
+
+    /// The same for a command of several calls. If the node is a member, any later node at its address refuses them.
+    #[boxed]
+    pub async fn of_first(address: &str, security: &Security, timeout: Duration) -> Result<Self, AdminError> {
+        let first = Arc::new(OnceLock::new());
+        let addressing = Addressing::First(first.clone());
+        // The question takes the connection of the later calls, since a balancer could give a second one to another node.
+        let client = Self::routed(address, security, timeout, addressing, Arc::new(|| None))?;
+        let status = client.node_status(NO_REPLICAS).await?;
+        if let Some(cluster) = status.cluster {
+            first.get_or_init(|| Addressee { cluster, node: status.node.node });
+        }
+        Ok(client)
     }
 
     /// The same for a member of a cluster. Any other node at its address refuses the requests.

@@ -83,7 +83,8 @@ impl AdminHandler for NoAdmin {
         Ok(())
     }
     async fn node_status(&self, _: meridian_types::Span) -> Result<NodeStatus, AdminError> {
-        Ok(NodeStatus { sessions: 3, ..NodeStatus::default() })
+        let node = NodeAddress { node: self.0.node, ..NodeAddress::default() };
+        Ok(NodeStatus { sessions: 3, cluster: Some(self.0.cluster), node, ..NodeStatus::default() })
     }
     async fn locks(&self, _: usize) -> Result<Vec<LockStatus>, AdminError> {
         Err(AdminError::NotInitialised)
@@ -377,6 +378,23 @@ async fn a_call_for_another_node_or_cluster_is_refused() {
             }
         }
     }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_successor_at_an_address_refuses_the_rest_of_a_command() {
+    let (first, successor) = (start(2, 5).await, start(3, 5).await);
+    let at = |node: &Node| node.address.address.parse::<std::net::SocketAddr>().unwrap();
+    dial::recall("replaced", vec![at(&first), at(&successor)]);
+    let client = AdminClient::of_first("replaced", &Security::none(), Duration::from_secs(60)).await.unwrap();
+    client.decommission(None).await.unwrap();
+    drop(first);
+    for _ in 0..1_000 {
+        if client.decommission(None).await.is_err_and(|error| error.to_string().contains("another node")) {
+            return;
+        }
+        tokio::time::sleep(Duration::from_millis(10)).await;
+    }
+    panic!("the successor has refused no call");
 }
 
 /// The names have no port, so their lookups fail without a name server, and the recalled addresses stay.

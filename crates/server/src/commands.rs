@@ -72,6 +72,12 @@ impl Target {
             None => AdminClient::new(&self.host, &security, timeout)?,
         })
     }
+
+    /// The same for several calls, which no later node at the address must get, as after a question to the operator.
+    pub(crate) async fn steady_client(&self, timeout: Duration) -> Result<AdminClient, ServerError> {
+        let security = certificates::of_operator(self.certs.as_deref())?;
+        Ok(AdminClient::of_first(&self.host, &security, timeout).await?)
+    }
 }
 
 /// `meridian init`: makes a cluster of the nodes that gathered at a host.
@@ -211,7 +217,7 @@ pub fn node_decommission(
     is_confirmed: bool,
 ) -> BoxFuture<'_, Result<(), ServerError>> {
     Box::pin(async move {
-        let client = target.client(DEPARTURE_TIMEOUT)?;
+        let client = target.steady_client(DEPARTURE_TIMEOUT).await?;
         let (mut told, mut has_warned, countdown) = (None, false, Countdown::default());
         loop {
             // The node may die while its replicas are moved.

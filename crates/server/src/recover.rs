@@ -26,7 +26,7 @@ pub fn node_recover<'a>(
     gives_up: bool,
 ) -> BoxFuture<'a, Result<(), ServerError>> {
     Box::pin(async move {
-        let client = target.client(RECOVERY_TIMEOUT)?;
+        let client = target.steady_client(RECOVERY_TIMEOUT).await?;
         let lost: Vec<NodeId> = lost.iter().copied().map(NodeId::new).collect();
         for line in client.recover(&lost, RecoverOptions { is_confirmed: false, gives_up }).await? {
             println!("{line}");

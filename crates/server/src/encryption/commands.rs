@@ -51,7 +51,7 @@ pub fn key_rotate(
         if let Some(Err(error)) = new_key.as_deref().map(MasterKey::parse) {
             return Err(ServerError::Usage { detail: format!("--new-key: {error}") });
         }
-        let client = target.client(STEP_TIMEOUT)?;
+        let client = target.steady_client(STEP_TIMEOUT).await?;
         let mut left = client.rotate_key(!resumes, new_key.clone()).await?;
         match new_key {
             Some(url) if url == left.master_key => {
