@@ -34,6 +34,8 @@ pub struct AdminClient {
     timeout: Duration,
     /// A command has no second try, so its timeout begins when the name is resolved.
     awaits_name: bool,
+    /// It is a command without TLS, which a node with TLS answers only by closing the connection.
+    may_lack_certificates: bool,
 }
 
 type Client = WireClient<InterceptedService<Channel, Addressing>>;
@@ -63,6 +65,9 @@ impl Routed {
 /// The field of an answer that names an error of Meridian. Statuses alone are ambiguous: tonic uses them for its own
 /// errors, such as OUT_OF_RANGE for a long message.
 pub(crate) const ERROR_FIELD: &str = "meridian-error";
+
+/// What the transport says when a port with TLS has got plain text.
+const SIGNS_OF_TLS: [&str; 3] = ["broken pipe", "h2 protocol error", "invalid size"];
 
 /// The errors that callers tell apart, with their names in that field.
 static NAMED: [(AdminError, &str); 6] = [
@@ -147,6 +152,7 @@ impl AdminClient {
         // Every node may have a client of every other, so an idle one sends no pings.
         let endpoint = endpoint.keep_alive_while_idle(false);
         let awaits_name = security.is_command();
+        let may_lack_certificates = security.is_command() && !security.is_on();
         let (find, security) = (detour.clone(), security.clone());
         let client = OnDemand::new(move || {
             let channel = endpoint.connect_with_connector_lazy(Connector::new(&security, find()));
@@ -155,7 +161,7 @@ impl AdminClient {
                 .max_decoding_message_size(MESSAGE_BYTES_MAX)
         });
         let client = Arc::new(Routed { client, detour, via: Mutex::default() });
-        Ok(AdminClient { address: address.to_owned(), client, timeout, awaits_name })
+        Ok(AdminClient { address: address.to_owned(), client, timeout, awaits_name, may_lack_certificates })
     }
 
     /// Where the node is.
@@ -186,10 +192,17 @@ impl AdminClient {
             Ok(Err(status)) if error_of(&status).is_some() => Err(error_of(&status).expect("it has one")),
             Ok(Err(status)) => Err(match status.code() {
                 Code::Unavailable | Code::Cancelled | Code::DeadlineExceeded | Code::Unknown => {
-                    unreachable(&DialError::Status(status).reason())
+                    unreachable(&self.explained(DialError::Status(status).reason()))
                 }
-                _ => AdminError::Failed { detail: status.message().to_owned() },
+                _ => AdminError::Failed { detail: self.explained(status.message().to_owned()) },
             }),
+        }
+    }
+
+    fn explained(&self, reason: String) -> String {
+        match self.may_lack_certificates && SIGNS_OF_TLS.iter().any(|sign| reason.contains(sign)) {
+            true => format!("{reason}; if the node has certificates, pass --certs"),
+            false => reason,
         }
     }
 
@@ -482,5 +495,21 @@ impl AdminClient {
     pub async fn departure_losses(&self, node: Option<NodeId>) -> Result<Vec<String>, AdminError> {
         let request = proto::DecommissionRequest { node: node.map_or(0, NodeId::get), only_asks: true };
         Ok(self.ask(self.client.get().decommission(request)).await?.losses)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn only_a_command_whose_connection_was_closed_is_told_of_certificates() {
+        let is_told = |security: Security, reason: &str| {
+            let client = AdminClient::new("127.0.0.1:9", &security, Duration::ZERO).unwrap();
+            client.explained(reason.to_owned()).contains("--certs")
+        };
+        assert!(is_told(Security::none().of_command(), "stream closed because of a broken pipe"));
+        assert!(!is_told(Security::none().of_command(), "Connection refused"));
+        assert!(!is_told(Security::none(), "stream closed because of a broken pipe"));
     }
 }
