@@ -5,6 +5,7 @@ import json
 import time
 from collections import Counter
 
+from cluster import Database
 from faults import State, expect_equal
 from pairs.pair import until
 from shop import ROOT, TABLES
@@ -14,6 +15,8 @@ WHOLE = "everything"
 PUBLICATION = f"CREATE PUBLICATION {WHOLE} FOR ALL TABLES WITH (publish_via_partition_root)"
 PEEK = """SELECT lsn::text, data FROM pg_logical_slot_peek_binary_changes(
     '{0}', NULL, NULL, 'proto_version', '1', 'publication_names', '{0}')"""
+# Under `small` a page of a stream has one change, so on a busy machine a round's changes take minutes.
+PEEK_SECONDS = 600
 # A stream has no values that a schema change computes, so only these columns are compared.
 COLUMNS = ["tenant", "id", "v", "body"]
 
@@ -55,6 +58,16 @@ def key_of(table: str, row: Row) -> tuple[str | None, ...]:
     return (row["tenant"],) if table == ROOT else (row["tenant"], row["id"])
 
 
+def peek(world: World, name: str) -> list[tuple[str, bytes]]:
+    """The places and messages that wait in a slot whose publication has its name."""
+
+    def work(db: Database) -> list[tuple[str, bytes]]:
+        db.execute(f"SET statement_timeout = '{PEEK_SECONDS}s'")
+        return list(db.execute(PEEK.format(name)))
+
+    return world.patiently("peek", work)
+
+
 def make_slot(world: World, name: str, plugin: str = "pgoutput") -> None:
     """Replaces a slot of that name, because an event may have ended the history at its place."""
     world.ask(f"SELECT pg_drop_replication_slot(slot_name) FROM pg_replication_slots WHERE slot_name = '{name}'")
@@ -94,7 +107,7 @@ class Stream:
         expect_equal("stream", as_state(expected), as_state(self.tables))
 
     def follow(self) -> None:
-        messages = self.world.ask(PEEK.format(self.name))
+        messages = peek(self.world, self.name)
         for _, data in messages:
             self.apply(Message(data))
         if messages:

@@ -10,7 +10,7 @@ import copies
 from cluster import DATABASE, Database
 from faults import expect_equal
 from feature import Feature, Sql
-from stream import PEEK, Message, make_slot
+from stream import Message, make_slot, peek
 from world import World
 
 NAME = "shapes"
@@ -42,7 +42,7 @@ def check_filter(world: World) -> None:
     if len(world.moments) == 1:
         make_slot(world, NAME)
         return
-    messages, xid, writers = world.ask(PEEK.format(NAME)), 0, dict[str, int]()
+    messages, xid, writers = peek(world, NAME), 0, dict[str, int]()
     for message in (Message(data) for _, data in messages):
         kind = message.read(1)
         if kind == b"B":
