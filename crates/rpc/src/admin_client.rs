@@ -66,7 +66,7 @@ impl Routed {
 /// errors, such as OUT_OF_RANGE for a long message.
 pub(crate) const ERROR_FIELD: &str = "meridian-error";
 
-/// What the transport says when a port with TLS has got plain text.
+/// Parts of the transport's errors after a port with TLS has got plain text.
 const SIGNS_OF_TLS: [&str; 3] = ["broken pipe", "h2 protocol error", "invalid size"];
 
 /// The errors that callers tell apart, with their names in that field.

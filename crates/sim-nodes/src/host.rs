@@ -367,7 +367,7 @@ impl Host {
         })
     }
 
-    /// What its clock shows, unless it is unsure or stands still.
+    /// The reading of its clock, unless it is unsure or stands still.
     pub(crate) fn reading(&self) -> Option<TtInterval> {
         let process = self.process.as_ref().filter(|process| process.behind == 0)?;
         let _entered = process.runtime.enter();

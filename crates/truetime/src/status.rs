@@ -18,7 +18,7 @@ pub enum Unsure {
     },
     /// The node reads both UTC and the keepers, and no interval within the limit covers both.
     SourcesApart {
-        /// That of their hull.
+        /// The epsilon of their hull.
         epsilon: Duration,
     },
     /// Agreements contradicted each other: the node's own oscillator is beyond the drift bound (or a majority of

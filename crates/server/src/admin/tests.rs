@@ -167,7 +167,7 @@ async fn a_crash_between_the_answer_and_the_first_replicas_does_not_lose_them() 
 #[tokio::test]
 async fn init_is_repeated_with_the_same_cluster() {
     let scratch = Scratch::new("init");
-    // Nobody listens on the discard port.
+    // No server listens on the discard port.
     let peer = NodeAddress { address: "127.0.0.1:9".into(), ..address(2) };
     let join = vec![peer.address.clone()];
     let (folder, admin) = scratch.start(address(1), join.clone());
@@ -233,7 +233,7 @@ async fn a_repeated_init_asks_nodes_at_their_present_addresses() {
     let (folder, admin) = scratch.start(address(3), Vec::new());
     admin.take_bootstrap(request_for(&folder)).unwrap();
     admin.forget(BTreeSet::from([NodeId::new(1)]));
-    // Nobody listens on the discard port.
+    // No server listens on the discard port.
     admin.peers.put(NodeAddress { node: NodeId::new(2), address: "127.0.0.1:9".into(), ..address(2) }, None);
     let error = admin.init().await.unwrap_err().to_string();
     assert!(error.contains("127.0.0.1:9"), "{error}");
