@@ -9,8 +9,8 @@ import psycopg
 PASSING = ("40001", "40P01", "40003", "53000", "57P03")
 # A node that dies, stands still or changes its role explains these.
 OF_OUTAGES = ("08", "57P01", "58000")
-# It also explains this 55000, since advisory locks end with their node's lease.
-LOST_LOCKS = "the advisory locks of this session were lost"
+# It also explains this error, since advisory locks end with their node's lease.
+LOST_LOCKS = "55000 the advisory locks of this session were lost"
 # After these the statement may have taken effect.
 IN_DOUBT = ("08", "40003", "57", "58")
 # These follow from the schema and the rows, so PostgreSQL must refuse the statement too.

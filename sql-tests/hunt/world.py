@@ -143,7 +143,8 @@ class World:
 
     def tolerate(self, error: psycopg.Error, check: str, since: float | None = None) -> None:
         """Raises a fault for an unlisted error, or for one that has lasted too long."""
-        has_lost_locks = set(OF_OUTAGES) <= set(self.errors) and LOST_LOCKS in str(error)
+        is_outage = set(OF_OUTAGES) <= set(self.errors)
+        has_lost_locks = is_outage and described(error).startswith(LOST_LOCKS)
         if not (has_lost_locks or sqlstate(error).startswith(PASSING + self.errors)):
             raise Fault(f"{check} {sqlstate(error)}", error) from error
         if since and time.monotonic() > since + PATIENCE_SECONDS:
