@@ -61,17 +61,19 @@ impl SpanSet {
 struct Intervals(BTreeMap<Key, Option<Key>>);
 
 impl Intervals {
-    fn insert(&mut self, mut start: Key, mut end: Option<Key>) {
-        if let Some((s, e)) = self.0.range::<Key, _>(..=&start).next_back()
-            && e.as_ref().is_none_or(|e| *e >= start)
-        {
-            start = s.clone();
-            end = later(end, e.clone());
-        }
-        while let Some((s, e)) = self.0.range::<Key, _>(&start..).next()
-            && end.as_ref().is_none_or(|end| s <= end)
-        {
-            end = later(end, e.clone());
+    fn insert(&mut self, start: Key, mut end: Option<Key>) {
+        // Going down from the new end, one search finds that an interval is apart from the others, or lies within one.
+        loop {
+            let below = match &end {
+                Some(end) => self.0.range_mut::<Key, _>(..=end).next_back(),
+                None => self.0.iter_mut().next_back(),
+            };
+            let Some((s, e)) = below.filter(|(_, e)| e.as_ref().is_none_or(|e| *e >= start)) else { break };
+            end = later(end, e.take());
+            if *s <= start {
+                *e = end;
+                return;
+            }
             let s = s.clone();
             self.0.remove(&s);
         }
@@ -95,10 +97,8 @@ impl Intervals {
 
     fn coarsen(&mut self) {
         let mut old = std::mem::take(&mut self.0).into_iter();
-        while let Some((start, end)) = old.next() {
-            let end = old.next().map_or(end, |(_, end)| end);
-            self.0.insert(start, end);
-        }
+        let pair = || old.next().map(|(start, end)| (start, old.next().map_or(end, |(_, end)| end)));
+        self.0 = std::iter::from_fn(pair).collect();
     }
 }
 
@@ -112,11 +112,30 @@ fn later(a: Option<Key>, b: Option<Key>) -> Option<Key> {
 
 #[cfg(test)]
 mod tests {
+    use std::ops::Range;
+
     use super::*;
 
     fn span(from: &str, to: &str) -> Span {
         let key = |text: &str| Key::new(text.as_bytes().to_vec());
         Span::new(key(from), Some(key(to)))
+    }
+
+    #[test]
+    fn any_three_spans_give_the_runs_of_their_keys() {
+        const END: u8 = 7;
+        let bounds = || (0..END).flat_map(|from| (from + 1..=END).map(move |to| from..to));
+        let of = |keys: &Range<u8>| {
+            Span::new(Key::copy_from(&[keys.start]), (keys.end < END).then(|| Key::copy_from(&[keys.end])))
+        };
+        let pairs = bounds().flat_map(|a| bounds().map(move |b| (a.clone(), b)));
+        for three in pairs.flat_map(|(a, b)| bounds().map(move |c| [a.clone(), b.clone(), c])) {
+            let mut set = SpanSet::default();
+            three.iter().for_each(|keys| set.insert(of(keys)));
+            let keys: Vec<u8> = (0..END).filter(|key| three.iter().any(|keys| keys.contains(key))).collect();
+            let runs = keys.chunk_by(|a, b| a + 1 == *b).map(|run| of(&(run[0]..run[run.len() - 1] + 1)));
+            assert!(set.iter().eq(runs), "{three:?} gave {set:?}");
+        }
     }
 
     #[test]

@@ -32,13 +32,19 @@ fn coarsen(set: &mut SpanSet) {
     let mut spans: Vec<Span> = set.iter().collect();
     spans.sort_by_key(Span::member);
     let alike = |a: &Key, b: &Key| a.as_bytes().iter().zip(b.as_bytes()).take_while(|(a, b)| a == b).count();
-    let gap = |pair: &[Span]| {
-        Some((alike(pair[0].end.as_ref()?, &pair[1].start), pair[0].ending_at(pair[1].end.clone())))
-    };
-    let mut gaps: Vec<(usize, Span)> =
-        spans.windows(2).filter(|pair| pair[0].member() == pair[1].member()).filter_map(gap).collect();
-    gaps.sort_by_key(|(alike, _)| *alike);
-    gaps.into_iter().skip(SPANS_MAX.piece_of(spans.len()) - 1).for_each(|(_, joined)| set.insert(joined));
+    // A gap has the number of the span behind it.
+    let gap = |at: usize| Some((alike(spans[at - 1].end.as_ref()?, &spans[at].start), at));
+    let mut gaps: Vec<(usize, usize)> =
+        (1..spans.len()).filter(|at| spans[at - 1].member() == spans[*at].member()).filter_map(gap).collect();
+    gaps.sort_unstable();
+    let mut is_closed = vec![false; spans.len() + 1];
+    gaps.into_iter().skip(SPANS_MAX.piece_of(spans.len()) - 1).for_each(|(_, at)| is_closed[at] = true);
+    *set = SpanSet::default();
+    let mut first = 0;
+    for behind in (1..=spans.len()).filter(|at| !is_closed[*at]) {
+        set.insert(spans[first].ending_at(spans[behind - 1].end.clone()));
+        first = behind;
+    }
 }
 
 /// Copies the keys, because each may keep a page of rows alive.
