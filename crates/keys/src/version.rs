@@ -23,6 +23,14 @@ pub const SUFFIX_LEN: usize = 8;
 const TERMINATOR: [u8; 2] = [0x00, 0x01];
 const ESCAPED_ZERO: [u8; 2] = [0x00, 0xff];
 
+/// The length of a version key of `key`.
+///
+/// A buffer without spare room becomes [`bytes::Bytes`] with no further allocation.
+#[inline]
+pub fn len(key: &[u8]) -> usize {
+    key.len() + key.iter().filter(|byte| **byte == 0).count() + TERMINATOR.len() + SUFFIX_LEN
+}
+
 /// Appends the row prefix of a user key to `out`.
 #[inline]
 pub fn push_row_prefix(out: &mut Vec<u8>, key: &[u8]) {
@@ -51,7 +59,7 @@ pub fn push_timestamp(out: &mut Vec<u8>, at: Timestamp) {
 
 /// The key of the version of `key` at `at`.
 pub fn encode(key: &[u8], at: Timestamp) -> Vec<u8> {
-    let mut out = Vec::new();
+    let mut out = Vec::with_capacity(len(key));
     push(&mut out, key, at);
     out
 }
@@ -128,7 +136,7 @@ pub fn make_row_end(row_prefix: &mut [u8]) {
 
 /// The versions of `key` at or below `at`, newest first. Cursors over such a span can use the bloom filter.
 pub fn versions_from(key: &[u8], at: Timestamp) -> Span {
-    let mut start = Vec::new();
+    let mut start = Vec::with_capacity(len(key));
     push_row_prefix(&mut start, key);
     let mut end = start.clone();
     make_row_end(&mut end);
@@ -152,8 +160,9 @@ pub fn is_one_row(span: &Span) -> bool {
 /// The versions of all user keys between the bounds of `span`, whatever its member.
 pub fn versions_in(span: &Span) -> Span {
     let prefix = |key: &Key| {
-        let mut out = Vec::new();
-        push_row_prefix(&mut out, key.as_bytes());
+        let mut out = Vec::with_capacity(len(key.as_bytes()) - SUFFIX_LEN);
+        push_escaped(&mut out, key.as_bytes());
+        out.extend_from_slice(&TERMINATOR);
         Key::new(out)
     };
     Span::new(prefix(&span.start), span.end.as_ref().map(prefix))
@@ -198,7 +207,7 @@ mod tests {
         fn round_trip(key in keys(), t in any::<u64>()) {
             let version = encode(&key, ts(t));
             let (prefix, at) = split(&version).unwrap();
-            prop_assert_eq!(at, ts(t));
+            prop_assert_eq!((at, version.len()), (ts(t), len(&key)));
             let decoded = user_key(prefix).unwrap();
             prop_assert_eq!(decoded.as_bytes(), &key[..]);
             prop_assert_eq!(row_prefix(&version), Some(prefix));

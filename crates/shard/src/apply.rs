@@ -17,7 +17,7 @@
 //! A witness has no data. It skips data commands and the apply gate, and applies only the entries that describe the
 //! group, such as membership changes, splits and new leaders.
 
-use meridian_keys::local;
+use meridian_keys::{local, version};
 use meridian_paxos as paxos;
 use meridian_storage::{Family, WriteBatch};
 use meridian_tuning::tunable;
@@ -146,7 +146,8 @@ fn put_versions(batch: &mut WriteBatch, writes: &[Write], s: Timestamp) {
         return;
     }
     let value_bytes: usize = writes.iter().map(|w| 1 + w.value.as_ref().map_or(0, bytes::Bytes::len)).sum();
-    let (mut keys, mut values) = (Vec::new(), Vec::with_capacity(value_bytes));
+    let key_bytes: usize = writes.iter().map(|w| version::len(w.key.as_bytes())).sum();
+    let (mut keys, mut values) = (Vec::with_capacity(key_bytes), Vec::with_capacity(value_bytes));
     let mut ends = Vec::with_capacity(writes.len());
     for w in writes {
         meridian_mvcc::push_version((&mut keys, &mut values), w.key.as_bytes(), s, w.value.as_deref());
