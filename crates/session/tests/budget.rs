@@ -1,4 +1,4 @@
-//! Holds a select and an update by key to recorded counts, so that no feature taxes them unnoticed.
+//! Holds common statements to recorded counts, so that no feature taxes them unnoticed.
 //!
 //! The counts include the store in memory and the sink of the tests. `benches/instructions.py` measures a real node.
 
@@ -54,6 +54,29 @@ fn statements_by_key_keep_to_their_budgets() {
         let fits = (found.0..=found.0 + SLACK).contains(&allocations) && found.1 == calls;
         assert!(fits, "{sql} has left its budget; the counts are {counted:?}");
     }
+}
+
+#[test]
+fn a_delete_with_indexes_and_a_cascade_keeps_to_its_budget() {
+    const ROWS: u64 = 500;
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
+    let (world, calls) = runtime.block_on(async { watched(&World::new().await) });
+    let mut session = runtime.block_on(world.session());
+    let objects =
+        "create table t (k int primary key, name text unique, owner int); create index on t (owner);
+        create table c (k int primary key, t int references t on delete cascade); create index on c (t)";
+    runtime.block_on(run(&mut session, objects));
+    let rows = format!(
+        "insert into t select k, k, k % 7 from generate_series(1, {ROWS}) k; insert into c select k, k from t"
+    );
+    let once = |_| {
+        runtime.block_on(run(&mut session, &rows));
+        calls.lock().count = 0;
+        let delete =
+            || assert!(runtime.block_on(run(&mut session, "delete from t")).contains(&ROWS.to_string()));
+        (allocation_counter::measure(delete).count_total / ROWS, calls.lock().count)
+    };
+    assert_eq!((0..3).map(once).min(), Some((1, 1)), "the allocations of a row, and the calls of all");
 }
 
 /// The least allocations of a statement on a table with so many partitions. `$1` is a literal unless it is prepared.

@@ -4,6 +4,7 @@
 #![allow(clippy::unwrap_used)]
 
 mod abandoned;
+mod budget;
 mod bystanders;
 mod checks;
 mod done_before;
