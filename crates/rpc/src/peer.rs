@@ -155,7 +155,7 @@ pub enum PeerMessage {
     },
     /// The answer to a call.
     Answer {
-        /// Of which.
+        /// The call that it answers.
         id: u64,
         /// The answer.
         result: Result<Response, ShardError>,
@@ -169,7 +169,7 @@ pub enum PeerMessage {
     },
     /// The answer to a draw.
     Drawn {
-        /// Of which.
+        /// The draw that it answers.
         id: u64,
         /// Empty if the node gives no values.
         message: Bytes,

@@ -32,7 +32,7 @@ pub(crate) struct TimeOfDay {
 }
 
 impl TimeOfDay {
-    /// Of the host whose runtime this is called in, at `ms` of the run.
+    /// The time of day of the host whose runtime this is called in, at `ms` of the run.
     pub(crate) fn new(ms: u64, offset: &Arc<AtomicI64>) -> TimeOfDay {
         TimeOfDay { origin: (Instant::now(), ms), offset: offset.clone() }
     }
