@@ -240,6 +240,25 @@ fn the_vacuum_deletes_nothing_that_it_has_found_before_an_erasure() {
 }
 
 #[test]
+fn the_vacuum_leaves_a_cached_page_unmarked() {
+    let cluster = Cluster::new(NodeOptions::default());
+    cluster.node(0).keep_pages(10);
+    let (disk, mut batch) = (&cluster.node(0).inner.disk, WriteBatch::new());
+    mvcc::put_version(&mut batch, b"k", ts(10), b"old");
+    mvcc::put_version(&mut batch, b"k", ts(20), b"new");
+    disk.write_data(&batch, Durability::Buffered).unwrap();
+    let kept = || mvcc::KeptRows::new(disk.reader(), ts(30), None, None).unwrap();
+    assert_eq!(kept().warm(&Span::point(&key("k"))), Ok(mvcc::Warmed::Kept(None)));
+
+    let shadowed = [Bytes::from(meridian_keys::version::encode(b"k", ts(10)))];
+    eventually("the old version is deleted", || {
+        disk.delete_expired(disk.erasures().era(), &shadowed).unwrap().then_some(())
+    });
+    assert_eq!(mvcc::versions(disk.reader(), b"k").unwrap().len(), 1);
+    assert_eq!(kept().get(b"k"), Some(Some(Bytes::from_static(b"new"))));
+}
+
+#[test]
 fn each_replica_finds_a_long_run_of_dead_rows_without_a_query() {
     let mut cluster = Cluster::new(NodeOptions::default());
     let writes = |rows: std::ops::Range<u32>, value: Option<Bytes>| -> Vec<Write> {
