@@ -332,7 +332,7 @@ impl Node {
         self.inner.upkeep.archive_for(time);
     }
 
-    /// From now on pages that are scanned again and again may take so many percent of the memory. At first none are kept.
+    /// Lets the page cache take so many percent of the memory. Until the first call it keeps nothing.
     pub fn keep_pages(&self, percent: usize) {
         if let Some(pages) = self.inner.disk.pages() {
             pages.resize(self.inner.options.memory_bytes / 100 * percent);
