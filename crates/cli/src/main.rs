@@ -45,7 +45,8 @@ fn main() -> ExitCode {
         Err(error) => return fail(&error.to_string()),
     };
     let cli = Cli::parse_from(args);
-    if let Some(cores) = cli.cores.and_then(|cores| std::num::NonZeroUsize::new(cores.into())) {
+    let named = cli.cores.and_then(|cores| std::num::NonZeroUsize::new(cores.into()));
+    if let Some(cores) = named.or_else(meridian_kernel::cores_of_quota) {
         meridian_types::set_cores(cores);
     }
     let _log = match logging::start(&cli) {

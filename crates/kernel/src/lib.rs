@@ -22,5 +22,5 @@ pub use folders::sync_with_parents;
 pub use heap::{CountingAllocator, release_freed_memory, use_small_pages};
 pub use pipes::end_with_the_reader;
 pub use poller::{Poller, wake_on_time};
-pub use processors::{ProcessorTimes, ThreadClock};
+pub use processors::{ProcessorTimes, ThreadClock, cores_of_quota};
 pub use threads::{give_way, give_way_as, give_way_to_jobs, is_low_thread, thread_time};

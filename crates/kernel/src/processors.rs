@@ -1,9 +1,31 @@
 //! How much of the processor time that it could get this process uses.
 
+use std::num::NonZeroUsize;
 use std::time::{Duration, Instant};
 
 /// The unit of times in `/proc`, on all architectures that matter.
 const TICK: Duration = Duration::from_millis(10);
+
+/// The cores by which a process under a quota sizes itself. Returns `None` without a quota.
+pub fn cores_of_quota() -> Option<NonZeroUsize> {
+    cores_within(crate::cgroups::processor_quota()?, allowed_processors()?)
+}
+
+/// Rounds the quota up. With the threads of one core, a node would count as full at about half of 1.9 cores.
+fn cores_within(quota: u64, allowed: usize) -> Option<NonZeroUsize> {
+    NonZeroUsize::new(usize::try_from(quota.div_ceil(1_000)).ok()?.min(allowed))
+}
+
+/// The number of processors that the calling thread may run on.
+fn allowed_processors() -> Option<usize> {
+    // SAFETY: `cpu_set_t` is a C structure of integers, for which all zeroes is a value.
+    let mut set: libc::cpu_set_t = unsafe { std::mem::zeroed() };
+    // SAFETY: the kernel writes no more than the given size to the set, which outlives the call.
+    let code = unsafe { libc::sched_getaffinity(0, size_of::<libc::cpu_set_t>(), &raw mut set) };
+    // SAFETY: the function only reads the set.
+    let count = unsafe { libc::CPU_COUNT(&set) };
+    usize::try_from(count).ok().filter(|_| code == 0)
+}
 
 /// The kernel's counters at one moment.
 #[derive(Clone, Copy, Debug)]
@@ -88,6 +110,13 @@ mod tests {
             [25, 50, 90, 0]
         );
         assert_eq!(share(45, 6_300, 500), 90, "half a core is no whole one");
+    }
+
+    #[test]
+    fn a_fraction_of_a_quota_counts_as_a_core_if_the_machine_has_one() {
+        let cores = |quota, allowed| cores_within(quota, allowed).map_or(0, NonZeroUsize::get);
+        assert_eq!([500, 1_000, 1_900, 2_500, 64_000].map(|quota| cores(quota, 8)), [1, 1, 2, 3, 8]);
+        assert!(allowed_processors().is_some_and(|count| count > 0));
     }
 
     #[test]
