@@ -18,7 +18,7 @@ use meridian_types::{GroupId, NodeId};
 
 use crate::admin::{ClusterAdmin, newest};
 use crate::call::{Failure, Resend, Tries, unexpected};
-use crate::limits::PROBE_TIMEOUT;
+use crate::limits::{MOVE_PATIENCE, PROBE_TIMEOUT};
 use crate::rescue::VOTERS;
 use crate::router::Shard;
 use crate::shard_update::ShardUpdate;
@@ -278,7 +278,8 @@ impl ClusterAdmin {
     }
 
     /// One change in the log of a shard that still is as described, and then in the map; false where it has to be decided anew.
-    /// A leader that would lose its own vote hands over instead.
+    /// A leader that would lose its own vote hands over instead. A hand-over to an heir fails with
+    /// [`KvError::LockNotAvailable`] while locks cannot move.
     pub(crate) async fn try_change(
         &self,
         shard: &Shard,
@@ -313,13 +314,19 @@ impl ClusterAdmin {
                 let (true, Some(successor), true) = (is_leader, successor, hand_overs.count < 3) else {
                     return refuse(format!("the members of group {group} can't be changed so"));
                 };
-                hand_overs.count += 1;
-                if let Some(heir) = hand_overs.heir.filter(|heir| *heir != node)
-                    && self.lead_for_load(group, heir).await.is_ok()
-                {
-                    return Ok(false);
+                let to_heir = match hand_overs.heir.filter(|heir| *heir != node) {
+                    Some(heir) => Some(self.lead_for_load(group, heir).await),
+                    None => None,
+                };
+                match to_heir {
+                    Some(Ok(())) => {}
+                    // A move for load ends no transaction, and the hand-over below would.
+                    Some(Err(KvError::LockNotAvailable)) => return Err(KvError::LockNotAvailable),
+                    Some(Err(_)) | None => {
+                        self.transfer(group.get(), successor, Urgency::within(MOVE_PATIENCE)).await?;
+                    }
                 }
-                self.transfer(group.get(), successor, Urgency::within(crate::limits::MOVE_PATIENCE)).await?;
+                hand_overs.count += 1;
             }
             Err(Failure::Refused(error @ ShardError::Outdated { .. })) => {
                 // The author of an earlier change did not get to the map.

@@ -23,6 +23,7 @@ use tokio::time::Instant;
 use crate::admin::ClusterAdmin;
 use crate::annotations::{self, Annotation};
 use crate::call::Tries;
+use crate::limits::MOVE_PATIENCE;
 use crate::membership::{CATCH_UP_WITHIN, HandOvers, has_spare_vote, kind_of, refuse, votes};
 use crate::planted::Planted;
 use crate::repair::Attempts;
@@ -139,7 +140,7 @@ impl ClusterAdmin {
     /// Moves a voter to a node that is to take the shard's load. If the old one leads, it hands over straight to the new.
     ///
     /// # Errors
-    /// The members do not allow the move, or the shard has no quorum.
+    /// The members do not allow the move, the shard has no quorum, or a transaction would lose its locks.
     pub fn move_for_load(&self, group: u64, from: NodeId, to: NodeId) -> BoxFuture<'_, Result<(), KvError>> {
         Box::pin(async move { self.relocate_with_heir(group, from, to, Some(to)).await?.into_result() })
     }
@@ -237,6 +238,7 @@ impl ClusterAdmin {
         let mut tries = Tries::within(CATCH_UP_WITHIN);
         let (mut answered, mut hand_overs, mut undone) =
             (Instant::now(), HandOvers::of_move(plan.to, heir), None);
+        let mut blocked_since: Option<Instant> = None;
         let ended = loop {
             // The descriptor is read first, so that a step is refused if the members change after the looks below.
             let shard = self.shard_of(group).await?;
@@ -270,6 +272,14 @@ impl ClusterAdmin {
                 Ok(true) => {}
                 Ok(false) => {
                     tries.pause(&self.gateway.core, "the members of a shard can't be changed").await?
+                }
+                // A move for load yields to locks that cannot move. It waits before it gives its copy up.
+                Err(KvError::LockNotAvailable) if heir.is_some() && undone.is_none() => {
+                    if blocked_since.get_or_insert_with(Instant::now).elapsed() >= MOVE_PATIENCE {
+                        undone = Some("the locks of an open transaction cannot move".to_owned());
+                    } else {
+                        tokio::time::sleep(LOOK_EVERY).await;
+                    }
                 }
                 // A plan that can't be carried out must not stand in the way of the next.
                 Err(error) => break Err(error),

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use meridian_kv_api::{Cluster, ReplicaChange};
 use meridian_paxos::MemberKind;
+use meridian_shard::ShardError;
 use meridian_types::{Key, Span};
 
 use super::admin::admin_of;
@@ -68,6 +69,20 @@ async fn a_move_to_a_node_that_has_died_holds_up_no_other() {
     fake.state.lock().dead.insert(node(4));
     admin.move_replica(3, node(3), node(5)).await.unwrap();
     assert_eq!(members(&fake, 3), "1 2 5");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_move_for_load_waits_for_locks_that_cannot_move_and_is_then_undone() {
+    for (refusals, leader, left) in [(3, 4, "1 3 4"), (1_000, 2, "1 2 3")] {
+        let (fake, _, _, admin) = admin_of(4).await;
+        for _ in 0..refusals {
+            fake.answer("TransferLeader", Err(ShardError::WouldBlock));
+        }
+        let moved = admin.move_for_load(3, node(2), node(4)).await;
+        assert_eq!(moved.is_ok(), leader == 4, "{moved:?}");
+        assert_eq!(members(&fake, 3), left);
+        assert_eq!(fake.state.lock().leaders[&group(3)], node(leader));
+    }
 }
 
 #[tokio::test(start_paused = true)]
@@ -182,7 +197,7 @@ async fn no_change_leaves_a_shard_without_a_live_majority() {
 #[tokio::test(start_paused = true)]
 async fn a_refused_witness_leaves_no_member() {
     let (fake, _, _, admin) = admin_of(4).await;
-    fake.answer("to Some(Witness)", Err(meridian_shard::ShardError::UnsoundChange));
+    fake.answer("to Some(Witness)", Err(ShardError::UnsoundChange));
     assert!(admin.change_replica(3, node(4), ReplicaChange::AddWitness).await.is_err());
     assert_eq!(members(&fake, 3), "1 2 3");
 }
