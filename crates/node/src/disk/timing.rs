@@ -16,6 +16,10 @@ const LOOK_GAP_MAX: Duration = Duration::from_millis(300);
 /// A lookup that takes this long is waiting in the device's queue. Volumes on a network answer in a few milliseconds.
 const QUEUED_READ: Duration = Duration::from_millis(20);
 
+/// So many lookups at once also make a queue: further ones wait for one of the 64 readers, where nothing times them. A
+/// single request takes at most half of the readers.
+const QUEUED_READS: usize = 48;
+
 /// A kind of work on a disk.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Operation {
@@ -121,6 +125,7 @@ impl Timings {
         let is_large = |operation: &UnderWay| operation.kind == Operation::LargeWrite;
         let has_large = self.stripes.iter().any(|stripe| stripe.under_way.lock().1.iter().any(is_large));
         let (mut oldest, mut is_saturated) = (Duration::ZERO, throttled.log || throttled.data);
+        let mut reads = 0;
         for stripe in self.stripes.iter() {
             for operation in &mut stripe.under_way.lock().1 {
                 let ages = match operation.kind {
@@ -135,11 +140,12 @@ impl Timings {
                 operation.seen = operation.seen.max(now);
                 oldest = oldest.max(operation.age);
                 is_saturated |= operation.kind == Operation::Read && operation.age >= QUEUED_READ;
+                reads += usize::from(operation.kind == Operation::Read);
             }
         }
         let mut looks = self.looks.lock();
         looks.all += 1;
-        looks.saturated += u64::from(is_saturated);
+        looks.saturated += u64::from(is_saturated || reads >= QUEUED_READS);
         oldest
     }
 
@@ -197,6 +203,16 @@ mod tests {
         after(100, Throttled { data: true, log: false });
         after(100, free);
         assert_eq!([timings.saturation(), timings.saturation()], [50, 0]);
+    }
+
+    #[test]
+    fn a_quick_disk_is_saturated_while_it_keeps_the_readers_busy() {
+        for (readers, saturation) in [(32, 0), (64, 100)] {
+            let (timings, after) = timings();
+            let _reads: Vec<Timed> = (0..readers).map(|_| timings.begin(Operation::Read)).collect();
+            after(5, Throttled::default());
+            assert_eq!(timings.saturation(), saturation);
+        }
     }
 
     #[test]
