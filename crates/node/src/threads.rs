@@ -101,6 +101,11 @@ impl Threads {
         })
     }
 
+    /// Lets the calling thread count as a worker in the node's load, because no other thread can take its part.
+    pub fn watch_this_thread(&self) {
+        self.worker_clocks.lock().push(ThreadClock::of_this_thread());
+    }
+
     fn posts(&self) -> &[Post] {
         self.posts.get().expect("the driver was prepared")
     }
@@ -172,7 +177,7 @@ impl Threads {
         let (threads, work) = (self.clone(), work.clone());
         let run = move || {
             meridian_kernel::wake_on_time();
-            threads.worker_clocks.lock().push(ThreadClock::of_this_thread());
+            threads.watch_this_thread();
             body(&threads, &work);
         };
         self.workers.lock().push(thread.spawn(run).expect("the operating system has a thread"));
@@ -306,5 +311,23 @@ impl Driver for Threads {
         while !is_quiet() {
             std::thread::yield_now();
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_watched_thread_counts_in_the_share() {
+        // The first look has no share of the whole process. A share below one per cent reads as 0, so there are tries.
+        let is_measured = |_| {
+            let threads = Threads::new();
+            threads.watch_this_thread();
+            let spent = meridian_kernel::thread_time() + std::time::Duration::from_millis(10);
+            while meridian_kernel::thread_time() < spent {}
+            threads.processor_share() > 0
+        };
+        assert!((0..100).any(is_measured));
     }
 }

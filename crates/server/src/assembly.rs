@@ -223,6 +223,10 @@ pub(crate) async fn start(parts: Parts, membership: Membership) -> Result<Member
     // The nodes of a demo share the cores.
     let cores = meridian_types::cores() / crate::open_files::nodes();
     clock.keep_ceiling_in(meridian_node::CeilingFile::new(folder.path(), folder.id));
+    let driver = meridian_node::Threads::new();
+    // The one thread of this runtime takes the calls of other nodes' long statements, and their large requests.
+    let watched = driver.clone();
+    runtimes.replication.spawn(async move { watched.watch_this_thread() });
     let store = Store::open(MemberConfig {
         me: NodeAddress { node: membership.identity.node, ..admin.me() },
         data: folder.data.clone(),
@@ -233,7 +237,7 @@ pub(crate) async fn start(parts: Parts, membership: Membership) -> Result<Member
         nodes: Arc::new(PeerNodes::new(peers.clone())),
         known: peers.addresses(),
         seed: rand::random(),
-        driver: meridian_node::Threads::new(),
+        driver,
         is_simulated: false,
         options: NodeOptions {
             memory_bytes: crate::memory::of_process(),
