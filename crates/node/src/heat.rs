@@ -203,13 +203,10 @@ impl Heat {
         self.spent.micros += rows * READ_ROW_MICROS;
     }
 
-    /// The rows of a second, as of the last look.
-    pub(crate) fn rows(&self) -> u64 {
-        self.rates.0 + self.rates.1
-    }
-
-    /// Counts what has come since the last look, at `now` (monotonic). To be called about every second.
-    pub(crate) fn look(&mut self, now: Timestamp) {
+    /// Counts what has come since the last look, at `now` (monotonic), and returns its rows. To be called about every
+    /// second.
+    pub(crate) fn look(&mut self, now: Timestamp) -> u64 {
+        let rows = self.reads + self.writes;
         let elapsed = u128::from(now.since(self.looked_at).as_nanos()).max(1);
         let rate =
             |count: u64| u64::try_from(u128::from(count) * 1_000_000_000 / elapsed).unwrap_or(u64::MAX);
@@ -222,6 +219,7 @@ impl Heat {
             self.written.clear();
             self.extents.clear();
         }
+        rows
     }
 
     /// True if the last look has found a load worth watching.

@@ -23,9 +23,17 @@ pub(crate) struct Load {
     /// The leaders' rows in a second, and the used share of the scarcest resource. The newest come first.
     looks: VecDeque<(u64, u64)>,
     share: u64,
+    looked_at: Timestamp,
 }
 
 impl Load {
+    /// The node's rows in a second, from those that a look at `now` has found. The leaders' own rates would add up to
+    /// less, because a look visits only some of the cool ones.
+    fn rate(&mut self, rows: u64, now: Timestamp) -> u64 {
+        let elapsed = now.since(std::mem::replace(&mut self.looked_at, now));
+        rows.saturating_mul(1_000_000_000) / elapsed.as_nanos().max(1)
+    }
+
     /// Adds a look, and returns `true` if the node is overloaded. With `rows_max`, rows stand for all resources.
     fn look(&mut self, rows: u64, used: u64, rows_max: Option<u64>) -> bool {
         self.looks.push_front((rows, used.min(100)));
@@ -53,13 +61,13 @@ impl Node {
         for cell in &leaders {
             let heat = &mut cell.core.lock().heat;
             heat.note_scanned(cell.scanned.take());
-            heat.look(now);
+            rows += heat.look(now);
             warm.extend(heat.is_warm().then_some(cell.group));
-            rows += heat.rows();
         }
         inner.replicas.cells().set_warm(warm);
         let used = inner.driver.processor_share().max(inner.disk.saturation() * FULL / DISK_FULL);
         let rows_max = if inner.planted.has(Planted::AlwaysOverloaded) { Some(BUSY) } else { rows_max };
+        let rows = inner.load.lock().rate(rows, now);
         let is_overloaded = inner.load.lock().look(rows, used, rows_max);
         let remedies = leaders.iter().filter_map(|cell| {
             let core = &mut *cell.core.lock();
@@ -88,6 +96,7 @@ impl Node {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::heat::Heat;
 
     /// The share and the verdict after so many equal looks.
     fn after(looks: usize, rows: u64, used: u64, rows_max: Option<u64>) -> (u64, bool) {
@@ -104,6 +113,17 @@ mod tests {
         assert_eq!(after(20, 90_000, 85, None), (85, false));
         assert_eq!(after(5, 200, 100, None), (50, false));
         assert_eq!(after(20, 5, 100, None), (100, false));
+    }
+
+    #[test]
+    fn leaders_that_take_turns_count_with_all_their_rows() {
+        let (mut load, mut heats) = (Load::default(), [(); 4].map(|()| Heat::default()));
+        for second in 1..=8_u64 {
+            let now = Timestamp::from_nanos(second * 1_000_000_000);
+            heats.iter_mut().for_each(|heat| heat.note_scanned(10));
+            let rate = load.rate(heats[second as usize % 4].look(now), now);
+            assert_eq!(rate, 10 * second.min(4));
+        }
     }
 
     #[test]
