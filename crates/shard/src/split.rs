@@ -3,7 +3,7 @@
 //! ```text
 //!   Split{at} --> refused while a load has anything at or above `at`: it may be the work of hours, which nobody can repeat
 //!             --> beside a witness, refused until the voters have answered a `roll_call`
-//!             --> draining: no new commits, prepares, stages
+//!             --> draining: no new commits, prepares, stages, and no locking reads at or above `at`
 //!             --> nothing in flight, prepared or voted: transactions with locks at or above `at` are aborted, unless
 //!                 those are passed on (`passing`); requests that wait for one there are put off
 //!             --> entry proposed, floor frozen; no more locks or strong reads at or above `at`
@@ -162,10 +162,14 @@ impl Replica {
         self.halves().filter(|_| is_proposed).map(|(left, _)| left)
     }
 
-    /// True when work would lock what a split that is on its way takes from this shard.
+    /// True when work would lock what a split takes from this shard.
+    ///
+    /// A locking read already waits while the shard drains. Its transaction could not commit before the split, which
+    /// would end it, or move its locks before its gateway asks for them.
     pub(crate) fn is_beside_split(&self, work: &Work) -> bool {
-        !self.config.has(Planted::LockBesideSplit)
-            && self.kept_by_split().is_some_and(|left| !work.is_inside(&left))
+        let is_read = matches!(work, Work::Read { .. });
+        let kept = if is_read { self.halves().map(|(left, _)| left) } else { self.kept_by_split() };
+        !self.config.has(Planted::LockBesideSplit) && kept.is_some_and(|left| !work.is_inside(&left))
     }
 
     pub(crate) fn on_split(&mut self, left: ShardDescriptor, right: ShardDescriptor, cx: &mut Step<'_>) {

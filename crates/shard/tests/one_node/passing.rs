@@ -62,6 +62,21 @@ fn a_split_for_load_passes_the_locks_of_a_long_transaction_on_at_once() {
 }
 
 #[test]
+fn a_split_that_waits_for_a_vote_gives_no_newcomer_a_lock_in_the_right_half() {
+    let mut shard = Shard::new();
+    shard.prepare(blind(10), vec![put("a", "1")]).unwrap();
+    let split = shard.ask(split_for_load());
+    let newcomer = shard.lock(blind(20), LockMode::Exclusive, get("x"));
+    shard.reads(30, "b");
+    assert!(shard.answers.is_empty(), "{:?}", shard.answers);
+    let abort = Request::Resolve { id: txn(10), outcome: Outcome::Aborted, key: None };
+    assert_eq!(shard.call(abort), Ok(Response::Done));
+    shard.pass(Duration::from_millis(50));
+    assert!(matches!(shard.answer(split), Ok(Response::Split { .. })));
+    assert!(matches!(shard.answer(newcomer), Err(ShardError::WrongShard { .. })));
+}
+
+#[test]
 fn a_split_for_load_yields_to_locks_that_cannot_move() {
     let mut shard = Shard::new();
     let lock = Span::new(key("x"), Some(key("z")));
