@@ -84,6 +84,13 @@ impl Replica {
         })
     }
 
+    /// True if this replica leads, and has a running lease vote of `node`. A voter that abstains gives none, and could
+    /// not campaign after a hand-over.
+    pub fn has_vote_of(&self, node: NodeId, now: Now) -> bool {
+        let Role::Leader(leader) = &self.role else { return false };
+        leader.peers.get(&node).zip(now.tt).is_some_and(|(peer, tt)| tt.before(peer.lease_end))
+    }
+
     /// The ballot of the last other leader that this replica has heard. It rises once a successor has won.
     pub fn followed_ballot(&self) -> Ballot {
         self.core.known_commit.0

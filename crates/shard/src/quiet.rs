@@ -115,6 +115,11 @@ impl Replica {
         if request == (Request::TransferLeader { to: self.config.paxos.node }) {
             return self.request(id, request, cx);
         }
+        // The sender asks again. A new replica abstains at first, and the shard would have no leader for that long.
+        if yields && matches!(request, Request::TransferLeader { to } if !self.paxos.has_vote_of(to, cx.now))
+        {
+            return cx.reply(id, Err(ShardError::Overloaded));
+        }
         let (leader, now) = (self.leader_mut(), cx.now.mono);
         if leader.quieting.is_some() || leader.is_draining() {
             return cx.reply(id, Err(ShardError::Overloaded));

@@ -114,3 +114,12 @@ fn a_leader_that_gives_up_a_new_ballot_frees_no_vote_of_its_lease() {
     assert!(!trace.contains("LEADS"), "{trace}");
     assert!(run(&mut world, "advance 6000ms").contains("LEADS"));
 }
+
+#[test]
+fn a_leader_has_no_vote_of_a_voter_that_abstains() {
+    let mut world = in_demand();
+    run(&mut world, "crash n3; restart n3; advance 2000ms");
+    assert!(world.has_vote_of("n1", "n2") && !world.has_vote_of("n1", "n3"));
+    run(&mut world, "advance 3000ms");
+    assert!(world.has_vote_of("n1", "n3"));
+}

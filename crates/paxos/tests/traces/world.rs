@@ -141,6 +141,12 @@ impl World {
         std::mem::take(&mut self.lines)
     }
 
+    /// See [`Replica::has_vote_of`].
+    pub(crate) fn has_vote_of(&self, leader: &str, voter: &str) -> bool {
+        let replica = self.nodes[&node(leader)].replica.as_ref().unwrap();
+        replica.has_vote_of(node(voter), self.now(node(leader)))
+    }
+
     fn cluster(&mut self, membership: Membership) {
         self.at = Timestamp::ZERO + Duration::from_millis(10_000);
         self.initial = membership.clone();

@@ -88,6 +88,16 @@ fn a_split_for_load_yields_to_locks_that_cannot_move() {
 }
 
 #[test]
+fn a_hand_over_for_load_does_not_begin_without_the_successors_vote() {
+    let mut shard = Shard::new();
+    shard.prepare(blind(10), vec![put("a", "1")]).unwrap();
+    let transfer = Request::WhenQuiet(Box::new(Request::TransferLeader { to: NodeId::new(2) }));
+    let transfer = shard.ask(Request::WithLocks(Box::new(transfer)));
+    assert_eq!(shard.answer(transfer), Err(ShardError::Overloaded));
+    shard.reads(20, "b");
+}
+
+#[test]
 fn a_rollback_names_the_right_half_after_an_abort_at_the_left() {
     let (mut shard, holder) = divided();
     let abort = Request::Resolve { id: holder.id, outcome: Outcome::Aborted, key: None };
