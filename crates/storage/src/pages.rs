@@ -223,10 +223,8 @@ impl PageCache {
 
     /// Pages grow by what is derived from them.
     fn trim(&self) {
-        if self.is_above(0) {
-            let mut state = self.state.write();
-            while self.is_above(0) && state.evict(u64::MAX) {}
-        }
+        // Each page takes the lock anew, so that reads and applies go on while gigabytes are freed.
+        while self.is_above(0) && self.state.write().evict(u64::MAX) {}
     }
 
     /// False as long as nothing can be found, and no write matters.
