@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use meridian_datum::{Batch, Column, DataType, Datum, encode_values};
+use meridian_keys::family::index_around;
 use meridian_tuning::shortcut;
 use meridian_types::KeyValues;
 
@@ -51,6 +52,11 @@ fn reads_alike(a: &DataType, b: &DataType) -> bool {
     }
 }
 
+/// A [`Source`] names no index, so a page that a scan of the store has kept across a border must have no columns.
+fn is_of_one_index(page: &KeyValues) -> bool {
+    page.last().is_none_or(|(last, _)| index_around(page.get(0).0) == index_around(last))
+}
+
 /// The kept columns themselves, if the rows are a whole page and all of these are decoded.
 pub(super) fn of_whole(rows: &KeyValues, sources: &[Source]) -> Option<Vec<Arc<KeptColumn>>> {
     let (_, _, derived) = rows.derived().filter(|(page, some, _)| some.len() == page.len())?;
@@ -70,7 +76,7 @@ pub(super) fn of_kept(
     if let Some(columns) = found {
         return Some(Batch::new(columns, some.len()));
     }
-    if some.len() * PART_MIN < page.len() {
+    if some.len() * PART_MIN < page.len() || !is_of_one_index(&page) {
         return None;
     }
     // An error counts only if it is in the rows that are asked for.
