@@ -225,7 +225,7 @@ impl ClusterSettings {
         self.bytes(SHARD_BYTES_MAX)
     }
 
-    /// How much of the memory is for pages that are scanned again and again.
+    /// How much of the memory is for the pages that scans keep.
     pub fn cache_percent(&self) -> usize {
         match self.parsed(CACHE_PERCENT) {
             Value::Count(n) => n.unsigned_abs() as usize,

@@ -216,7 +216,7 @@ pub(super) const DEFINITIONS: &[Definition] = &[
         name: CACHE_PERCENT,
         default: "12",
         range: Range::Counts(0, 60),
-        description: "How much of its machine's memory a node may use for rows and columns that are scanned again and again.",
+        description: "How much of its machine's memory a node may use for the rows and columns that scans keep.",
     },
     Definition {
         name: RESULTS_PERCENT,
