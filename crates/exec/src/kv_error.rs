@@ -66,6 +66,8 @@ pub fn sql_error(e: KvError) -> SqlError {
              \"gc.dropped_ttl\" says for how long dropped tables take room.",
         ),
         KvError::Unavailable { .. } => SqlError::new(SqlState::CANNOT_CONNECT_NOW, e.to_string()),
+        KvError::Refused { reason } => SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, reason)
+            .with_hint("meridian.replicas lists the replicas of each shard."),
         KvError::Damaged { ref key } => SqlError::new(SqlState::DATA_CORRUPTED, e.to_string())
             .with_damaged_key(key.as_bytes().to_vec())
             .with_hint(

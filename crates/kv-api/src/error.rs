@@ -93,6 +93,12 @@ pub enum KvError {
         /// What was tried.
         detail: String,
     },
+    /// An operator's command does not fit the shard's replicas, and would not on a retry: 55000.
+    #[error("{reason}")]
+    Refused {
+        /// What does not fit.
+        reason: String,
+    },
     /// A bad block has taken keys, and no replica that answers has a sound copy: XX001.
     #[error("data is damaged, and no replica has a sound copy")]
     Damaged {

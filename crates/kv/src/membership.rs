@@ -36,6 +36,11 @@ pub(crate) fn refuse<T>(detail: String) -> Result<T, KvError> {
     Err(KvError::Unavailable { detail })
 }
 
+/// Unlike [`refuse`], this tells a client not to try again.
+pub(crate) fn reject<T>(reason: String) -> Result<T, KvError> {
+    Err(KvError::Refused { reason })
+}
+
 pub(crate) fn kind_of(descriptor: &ShardDescriptor, node: NodeId) -> Option<MemberKind> {
     descriptor.replicas.iter().find(|(n, _)| *n == node).map(|(_, kind)| *kind)
 }
@@ -69,24 +74,36 @@ impl HandOvers {
 }
 
 impl ClusterAdmin {
-    /// The shard of a group, by the shard map. That is ordered by keys, so all of it is read for a group that is not known yet.
+    /// The shard of a group that existed a moment ago.
     pub(crate) async fn shard_of(&self, group: u64) -> Result<Shard, KvError> {
+        self.find_shard(group).await?.map_or_else(|| refuse(format!("there is no group {group}")), Ok)
+    }
+
+    /// The shard that an operator has named, with the node that is to get a replica of it.
+    pub(crate) async fn named_shard(&self, group: u64, target: Option<NodeId>) -> Result<Shard, KvError> {
+        if let Some(node) = target
+            && !self.member_nodes().await?.contains(&node)
+        {
+            return reject(format!("there is no node {node}"));
+        }
+        self.find_shard(group).await?.map_or_else(|| reject(format!("there is no group {group}")), Ok)
+    }
+
+    /// The shard map is ordered by keys, so all of it is read for a group that is not known yet.
+    async fn find_shard(&self, group: u64) -> Result<Option<Shard>, KvError> {
         let group = GroupId::new(group);
         let start = self.starts.lock().get(&group).cloned();
         if let Some(start) = start
             && let Some(mapped) = self.gateway.core.mapped(&start, &mut Tries::new()).await?
             && mapped.descriptor().group == group
         {
-            return Ok(Shard::new(mapped.descriptor().clone(), None));
+            return Ok(Some(Shard::new(mapped.descriptor().clone(), None)));
         }
         let all = self.descriptors().await?;
         let newest = newest(&all);
         *self.starts.lock() =
             newest.iter().map(|(group, shard)| (*group, shard.span.start.clone())).collect();
-        match newest.get(&group) {
-            Some(&descriptor) => Ok(Shard::new(descriptor.clone(), None)),
-            None => refuse(format!("there is no group {group}")),
-        }
+        Ok(newest.get(&group).map(|&descriptor| Shard::new(descriptor.clone(), None)))
     }
 
     /// Removes a member that is one too many, after the shard's move that is under way. What was one too many when the caller
@@ -112,20 +129,20 @@ impl ClusterAdmin {
         node: NodeId,
         change: ReplicaChange,
     ) -> Result<(), KvError> {
-        let shard = self.shard_of(group).await?;
+        let shard = self.named_shard(group, (change != ReplicaChange::Remove).then_some(node)).await?;
         let kind = match (change, kind_of(&shard.descriptor, node)) {
             (ReplicaChange::Add, Some(MemberKind::Voter)) => {
-                return refuse(format!("group {group} has a voter on node {node} already"));
+                return reject(format!("group {group} has a voter on node {node} already"));
             }
             (ReplicaChange::AddWitness, Some(kind)) if kind.holds_data() => {
                 let kind = kind.name();
-                return refuse(format!("group {group} has a {kind} replica on node {node}: remove it first"));
+                return reject(format!("group {group} has a {kind} replica on node {node}: remove it first"));
             }
             (
                 ReplicaChange::Add | ReplicaChange::Promote | ReplicaChange::Demote,
                 Some(MemberKind::Witness | MemberKind::Observer),
             ) => {
-                return refuse(format!(
+                return reject(format!(
                     "group {group} has a witness on node {node}, which has no data: remove it first"
                 ));
             }
@@ -140,7 +157,7 @@ impl ClusterAdmin {
             }
             (ReplicaChange::AddWitness, Some(_)) => Some(MemberKind::Witness),
             (ReplicaChange::Promote | ReplicaChange::Demote, None) => {
-                return refuse(format!("group {group} has no replica on node {node}"));
+                return reject(format!("group {group} has no replica on node {node}"));
             }
             (ReplicaChange::Add | ReplicaChange::Demote, _) => Some(MemberKind::ReadOnly),
             (ReplicaChange::Promote, Some(_)) => Some(MemberKind::Voter),

@@ -24,7 +24,7 @@ use crate::admin::ClusterAdmin;
 use crate::annotations::{self, Annotation};
 use crate::call::Tries;
 use crate::limits::MOVE_PATIENCE;
-use crate::membership::{CATCH_UP_WITHIN, HandOvers, has_spare_vote, kind_of, refuse, votes};
+use crate::membership::{CATCH_UP_WITHIN, HandOvers, has_spare_vote, kind_of, refuse, reject, votes};
 use crate::planted::Planted;
 use crate::repair::Attempts;
 
@@ -127,13 +127,14 @@ impl Ending {
     fn into_result(self) -> Result<(), KvError> {
         match self {
             Ending::Moved => Ok(()),
-            Ending::Refused(reason) => refuse(reason),
+            Ending::Refused(reason) => reject(reason),
         }
     }
 }
 
 impl ClusterAdmin {
     pub(crate) async fn move_replica_of(&self, group: u64, from: NodeId, to: NodeId) -> Result<(), KvError> {
+        self.named_shard(group, Some(to)).await?;
         self.relocate(group, from, to).await?.into_result()
     }
 

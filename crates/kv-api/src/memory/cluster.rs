@@ -179,21 +179,21 @@ impl Cluster for MemoryKv {
         if node == NODE {
             return Ok(());
         }
-        Err(KvError::Unavailable { detail: format!("group {group} has no voter on node {node}") })
+        Err(KvError::Refused { reason: format!("group {group} has no voter on node {node}") })
     }
 
     async fn move_replica(&self, group: u64, from: NodeId, to: NodeId) -> Result<(), KvError> {
         if from == NODE && to == NODE {
             return Ok(());
         }
-        Err(KvError::Unavailable { detail: format!("group {group} lives on node {NODE} alone") })
+        Err(KvError::Refused { reason: format!("group {group} lives on node {NODE} alone") })
     }
 
     async fn change_replica(&self, group: u64, node: NodeId, change: ReplicaChange) -> Result<(), KvError> {
         if node == NODE && change == ReplicaChange::Promote {
             return Ok(());
         }
-        Err(KvError::Unavailable { detail: format!("group {group} lives on node {NODE} alone") })
+        Err(KvError::Refused { reason: format!("group {group} lives on node {NODE} alone") })
     }
 
     async fn allocate_id(&self, counter: &str) -> Result<u64, KvError> {

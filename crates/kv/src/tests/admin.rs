@@ -246,8 +246,9 @@ async fn leaders_are_transferred_and_listed() {
         leases.iter().map(|l| (l.group, l.leader.get())).collect::<Vec<_>>(),
         [(1, 1), (2, 1), (3, 3), (4, 3)]
     );
-    assert!(admin.transfer_leader(3, node(8)).await.is_err());
-    assert!(admin.transfer_leader(99, node(1)).await.is_err());
+    for (group, to) in [(3, 8), (99, 1)] {
+        assert!(matches!(admin.transfer_leader(group, node(to)).await, Err(KvError::Refused { .. })));
+    }
     fake.state.lock().dead.insert(node(3));
     assert_eq!(admin.leases().await.unwrap().len(), 2, "what the dead node led is not known");
     assert_eq!(admin.clocks().await.unwrap()[2].unsure, "node is unreachable");
@@ -285,9 +286,12 @@ async fn a_replica_moves_in_single_steps_and_a_leader_hands_over_first() {
     assert!(!fake.trace().contains("ChangeReplica"), "it has moved already");
     for (group, from, to) in [(3, 1, 9), (3, 9, 8), (99, 1, 2)] {
         let refused = admin.move_replica(group, node(from), node(to)).await;
-        assert!(refused.is_err(), "group {group} moved from {from} to {to}");
+        assert!(matches!(refused, Err(KvError::Refused { .. })), "{group}, {from}, {to}: {refused:?}");
     }
-    assert!(admin.change_replica(4, node(1), ReplicaChange::Add).await.is_err(), "it is a voter there");
+    for (group, to) in [(4, 1), (4, 9), (99, 1)] {
+        let refused = admin.change_replica(group, node(to), ReplicaChange::Add).await;
+        assert!(matches!(refused, Err(KvError::Refused { .. })), "{group}, {to}: {refused:?}");
+    }
     // The shard that holds the map is no exception.
     admin.change_replica(1, node(3), ReplicaChange::Remove).await.unwrap();
     admin.move_replica(1, node(1), node(3)).await.unwrap();
