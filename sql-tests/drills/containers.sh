@@ -21,7 +21,7 @@ contained() { # N, variables and a command as for env
     while [[ ${words[0]} == *=* ]]; do variables+=("${words[0]}") words=("${words[@]:1}"); done
     exec unshare --mount sh -ec 'mount --bind -o ro image/root image/root; mount -t proc proc image/root/proc
                                  mount --rbind /dev image/root/dev; mount --bind tmp image/root/tmp
-                                 mount --bind "$0" image/root/var/lib/meridian; exec "$@"' "volume$1" \
+                                 mount --bind "$0" "image/root$1"; shift; exec "$@"' "volume$1" "${volume_at:-/var/lib/meridian}" \
         env -i PATH=/usr/bin "${variables[@]}" "$(command -v chroot)" --userspec=10001:10001 image/root "${words[@]//0.0.0.0/127.0.0.$1}"
 }
 # From now on the name leads to that container.
