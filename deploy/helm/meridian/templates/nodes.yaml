@@ -1,4 +1,9 @@
-{{- $name := include "meridian.name" . -}}
+{{- $name := include "meridian.name" . }}
+{{- /* An install decommissions nothing, so the shards of the nodes that it leaves out could lack a quorum. */}}
+{{- $surplus := printf "data-%s-%d" $name (int .Values.nodes) }}
+{{- if and .Release.IsInstall (lookup "v1" "PersistentVolumeClaim" .Release.Namespace $surplus) }}
+{{- fail (printf "the claim %s is left from a larger cluster. Raise `nodes`, or delete the claim if its node was decommissioned" $surplus) }}
+{{- end -}}
 apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata:
