@@ -31,7 +31,8 @@ serves_by_password 6
 
 say "a new container on the same volume"
 as Ann "$password" prefer 'INSERT INTO t VALUES (10)'
-docker stop trial >/dev/null </dev/null
+# Docker's own 10 s are too few for an emulated node.
+docker stop --time 120 trial >/dev/null </dev/null
 expect 0 "$(state ExitCode)"
 docker rm --volumes trial >/dev/null </dev/null
 run_trial

@@ -4,16 +4,22 @@ export KUBECONFIG=$GUESTS/run/kubernetes/kubeconfig HELM_CACHE_HOME=$folder/cach
 
 kubernetes() { "$scripts/kubernetes" "$@"; }
 kubectl() { kubernetes ctl "$@"; }
-release() { near helm "$1" meridian "$root/deploy/helm/meridian" --wait --timeout 14m "${@:2}" &>>helm.log; }
+# An update drains and starts three emulated pods in turn, which may take longer than `near` allows.
+release() { guest near helm "$1" meridian "$root/deploy/helm/meridian" --wait --timeout 40m "${@:2}" &>>helm.log; }
 of_pods() { kubectl get pods --selector app=meridian -o "jsonpath={.items[*].$1}"; }
 at_machine() { echo "$cluster"; }
 node_ids() { sql "$cluster" -c "SELECT string_agg(node_id::text, ' ' ORDER BY address) FROM meridian.nodes"; }
 
 save_journal() {
     local pod
+    # These logs go with the machine.
+    cp "$GUESTS"/run/*.log .
+    on 1 journalctl -u kubelet -u kube-proxy -u containerd >kubelet.log </dev/null
     kubectl describe pods >pods.log
     kubectl get events >events.log
-    for pod in $(kubectl get pods -o name); do kubectl logs "$pod" &>>"${pod#pod/}.log" || true; done
+    for pod in $(kubectl get pods -o name); do
+        { kubectl logs --previous "$pod" || true; kubectl logs "$pod" || true; } &>>"${pod#pod/}.log"
+    done
 }
 # A failed liveness probe and a lack of memory also end in a restart.
 has_no_crash() {
