@@ -33,7 +33,7 @@ jobs:
         run: grep -Fx "version = \"${GITHUB_REF_NAME#v}\"" Cargo.toml
       - run: make dist LAYOUT=${{ matrix.layout }}
       - name: Install and try the packages
-        run: tools/setup ci && sql-tests/drills/dist target/dist
+        run: tools/setup ci && sql-tests/drills/glibc && sql-tests/drills/dist target/dist
       - name: Build the image
         env:
           BUILDER: buildah
