@@ -194,8 +194,9 @@ def give_up(turn: Round, world: World) -> None:
     recover = ["node", "recover", "--lost", ",".join(map(world.node_id, asia)), "--give-up", "--yes"]
     world.node = 0
     with turn.midway() as clients:
-        tell_jobs(world, "PAUSE")
+        # The clients end first, because a write that does not fit a paused index would wait for ever.
         clients.stop()
+        tell_jobs(world, "PAUSE")
         cluster.kill(asia)
         world.has_replaced_shards = True
         if "cancel that job" in (answer := cluster.attempt(*recover).stdout):
