@@ -197,6 +197,12 @@ async fn a_sequence_keeps_its_order_if_statements_rank_rows_by_it() {
             "create function newest() returns bigint language sql as 'select max(id) from pets'",
             "clinics visits",
         ),
+        ("select distinct on (clinic) mother from pets order by clinic, id desc", "clinics visits"),
+        ("select id, mother from pets order by 1 desc", "clinics visits"),
+        ("select id as pk from pets order by pk", "clinics visits"),
+        ("select mother from pets where (id, clinic) > (1, 1)", "clinics visits"),
+        ("select mother from pets where id not between 1 and 7", "clinics visits"),
+        ("select id from (select * from pets order by mother) p where id = 7", "clinics pets visits"),
         ("select mother from pets where id <> 7 and clinic > 0 order by mother", "clinics pets visits"),
     ] {
         let steps = advised(&format!("{RAILS}; {habit}")).await.2;

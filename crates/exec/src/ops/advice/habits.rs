@@ -16,6 +16,7 @@ const ARBITERS: &[&str] = &["on", "constraint"];
 const SKIPS: &[&str] = &["skip", "locked"];
 const LOCKS: [&[&str]; 4] =
     [&["for", "update"], &["for", "share"], &["for", "no", "key"], &["for", "key", "share"]];
+const ENDS_OF_ORDER: [&str; 5] = ["limit", "offset", "fetch", "for", "returning"];
 
 #[derive(Default)]
 pub(super) struct Habits {
@@ -41,17 +42,71 @@ fn says(words: &[String], phrase: &[&str]) -> bool {
     words.windows(phrase.len()).any(|window| window == phrase)
 }
 
-/// The operands of `<` and its kin, BETWEEN, `min` and `max`, and the first key of each ORDER BY. They are in lower
-/// case, and keep their qualifiers.
+/// The tokens within the parentheses with which `tokens` begin, or else the first one. A subquery has none.
+fn operand<'t>(tokens: impl Iterator<Item = &'t str>, open: &str) -> Vec<&'t str> {
+    let (mut found, mut depth) = (Vec::new(), 0);
+    for token in tokens {
+        match token {
+            "select" => return Vec::new(),
+            "(" | ")" => depth += if token == open { 1 } else { -1 },
+            _ => found.push(token),
+        }
+        if depth <= 0 {
+            break;
+        }
+    }
+    found
+}
+
+/// The list of an ORDER BY, given the tokens behind these words.
+fn sort_keys<'t>(tokens: &[&'t str]) -> Vec<&'t str> {
+    let mut depth = 0;
+    let is_in_list = |token: &&'t str| {
+        depth += i32::from(*token == "(") - i32::from(*token == ")");
+        depth >= 0 && !ENDS_OF_ORDER.contains(token)
+    };
+    tokens.iter().copied().take_while(is_in_list).collect()
+}
+
+/// The tokens between each SELECT and its FROM, to which a position in a GROUP BY or an ORDER BY may refer.
+fn results<'t>(tokens: &[&'t str]) -> Vec<&'t str> {
+    let queries = tokens.split(|token| *token == "select").skip(1);
+    queries.flat_map(|query| query.iter().copied().take_while(|token| *token != "from")).collect()
+}
+
+/// A text without literals has `_` for a position.
+fn is_position(token: &str) -> bool {
+    token == "_" || token.parse::<u16>().is_ok()
+}
+
+/// The operands of `<` and its kin, BETWEEN, `min` and `max`, and the keys of each ORDER BY, also those behind an alias
+/// or a position. They are in lower case, and keep their qualifiers.
 fn ranked_names(text: &str) -> Vec<String> {
     let text = text.to_lowercase().replace('"', "").replace("<>", " ").replace(['<', '>'], " < ");
-    let all = text.split(|c: char| !c.is_alphanumeric() && !matches!(c, '_' | '.' | '<'));
+    let text = text.replace('(', " ( ").replace(')', " ) ");
+    let all = text.split(|c: char| !c.is_alphanumeric() && !"_.$<()".contains(c));
     let tokens: Vec<&str> = all.filter(|token| !token.is_empty()).collect();
-    let is_ranked = |at: &usize| {
-        matches!(tokens[..*at], [.., "<" | "min" | "max"] | [.., "order", "by"])
-            || matches!(tokens[*at + 1..], ["<" | "between", ..])
-    };
-    (0..tokens.len()).filter(is_ranked).map(|at| tokens[at].to_owned()).collect()
+    let mut names: BTreeSet<&str> = BTreeSet::new();
+    let mut has_position = false;
+    for (at, token) in tokens.iter().copied().enumerate() {
+        let (before, after) = (&tokens[..at], &tokens[at + 1..]);
+        if matches!(token, "<" | "between") {
+            names.extend(operand(before.iter().rev().copied().skip_while(|word| *word == "not"), ")"));
+        }
+        if matches!(token, "<" | "min" | "max") {
+            names.extend(operand(after.iter().copied(), "("));
+        }
+        if token == "by" && before.ends_with(&["order"]) {
+            let keys = sort_keys(after);
+            has_position |= keys.iter().copied().any(is_position);
+            names.extend(keys);
+        }
+    }
+    if has_position {
+        names.extend(results(&tokens));
+    }
+    let aliases = tokens.windows(3).filter(|words| words[1] == "as" && names.contains(&words[2]));
+    aliases.map(|words| words[0]).chain(names.iter().copied()).map(str::to_owned).collect()
 }
 
 fn may_matter(text: &str) -> bool {
