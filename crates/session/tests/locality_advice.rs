@@ -180,6 +180,18 @@ async fn known_statements_and_routines_keep_their_keys_and_queues() {
             "create function titles() returns setof text language sql as 'select title from app_board group by id'",
             "app_card app_workspace",
         ),
+        (
+            "create policy titled on app_card using (exists (select title from app_board b group by b.id))",
+            "app_card app_workspace",
+        ),
+        (
+            "create function titles() returns table (i int, t text) language sql as 'select id, title from app_board group by 1'",
+            "app_card app_workspace",
+        ),
+        (
+            "create view titles as select title from app_board group by id, title",
+            "app_board app_card app_workspace",
+        ),
     ] {
         assert_eq!(families(&format!("{BOARDS}; {habit}")).await, [expected], "{habit}");
     }
@@ -203,6 +215,8 @@ async fn a_sequence_keeps_its_order_if_statements_rank_rows_by_it() {
         ("select mother from pets where (id, clinic) > (1, 1)", "clinics visits"),
         ("select mother from pets where id not between 1 and 7", "clinics visits"),
         ("select id from (select * from pets order by mother) p where id = 7", "clinics pets visits"),
+        ("create view newest as select mother from pets order by id desc limit 1", "clinics visits"),
+        ("create materialized view newest as select max(id) from pets", "clinics visits"),
         ("select mother from pets where id <> 7 and clinic > 0 order by mother", "clinics pets visits"),
     ] {
         let steps = advised(&format!("{RAILS}; {habit}")).await.2;

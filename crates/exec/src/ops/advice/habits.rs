@@ -2,10 +2,13 @@
 
 use std::collections::BTreeSet;
 
-use meridian_catalog::{CatalogSnapshot, ColumnId, DatabaseId, Object, ObjectId, Sql, TableDesc, TableId};
+use meridian_catalog::{
+    CatalogSnapshot, ColumnId, DatabaseId, Object, ObjectId, Part, Piece, Sql, TableDesc, TableId, objects,
+    pieces,
+};
 use meridian_datum::Result;
 use meridian_kv_api::LockWait;
-use meridian_plan::{Accesses, PlannedStatement};
+use meridian_plan::{Accesses, PlannedStatement, without_literals};
 
 use super::names;
 use crate::context::Statement;
@@ -109,6 +112,27 @@ fn ranked_names(text: &str) -> Vec<String> {
     aliases.map(|words| words[0]).chain(names.iter().copied()).map(str::to_owned).collect()
 }
 
+fn named_in<'a>(words: &[String], tables: &[&'a TableDesc]) -> Vec<&'a TableDesc> {
+    tables.iter().copied().filter(|table| words.contains(&table.name.to_lowercase())).collect()
+}
+
+/// A stored text with the present names of relations and columns in place of their marks.
+fn spelled(sql: &Sql, catalog: &CatalogSnapshot) -> String {
+    let name = |number: usize| match *sql.refs.get(number)? {
+        (id, Part::Column(column)) => catalog.column_name(id, column),
+        (id, _) => objects::relation_name(catalog, id.0),
+    };
+    let mut text = String::new();
+    for piece in pieces(&sql.text) {
+        text.push_str(match piece {
+            Piece::Text(own) => own,
+            Piece::Reference(number) => name(number).unwrap_or(""),
+            _ => "",
+        });
+    }
+    text
+}
+
 fn may_matter(text: &str) -> bool {
     let words = words(text);
     [GROUPS, ARBITERS].iter().chain(&LOCKS).any(|phrase| says(&words, phrase))
@@ -120,15 +144,30 @@ impl Habits {
         let mut habits = Habits::default();
         plan_known_statements(stmt, may_matter, &mut |text, planned| habits.note_plan(text, planned, tables))
             .await?;
-        let bodies = stmt.catalog.database_objects(database).filter_map(|object| match object {
-            Object::Routine(routine) => Some(routine.body.as_str()),
-            _ => None,
-        });
+        let catalog = &*stmt.catalog;
         let policies = tables.iter().flat_map(|table| &table.notes.security.policies);
         let conditions = policies.flat_map(|policy| policy.using.iter().chain(&policy.check));
-        for text in bodies.chain(conditions.map(|sql| &*sql.text)) {
+        let mut texts: Vec<String> = conditions.map(|sql| spelled(sql, catalog)).collect();
+        let stored = catalog.database_tables(database).filter_map(|table| table.materialized.as_ref());
+        let mut views: Vec<&Sql> = stored.map(|view| &view.query).collect();
+        for object in catalog.database_objects(database) {
+            match object {
+                Object::View(view) => views.push(&view.query),
+                Object::Routine(routine) => {
+                    // A literal may hold a statement for EXECUTE. But a semicolon in it, or in a comment, ends none.
+                    let bodies = [routine.body.clone(), without_literals(&routine.body, usize::MAX)];
+                    texts.extend(bodies.iter().flat_map(|body| body.split(';')).map(str::to_owned));
+                }
+                _ => {}
+            }
+        }
+        for view in views {
             stmt.cancel.check()?;
-            text.split(';').filter(|part| may_matter(part)).for_each(|part| habits.note_text(part, tables));
+            habits.note_text(&spelled(view, catalog), tables);
+        }
+        for text in texts.iter().filter(|text| may_matter(text)) {
+            stmt.cancel.check()?;
+            habits.note_unplanned(text, tables);
         }
         Ok(habits)
     }
@@ -157,16 +196,22 @@ impl Habits {
         }
     }
 
-    /// The statements of routines have no samples, so each counts for all the tables that it names.
+    /// A text without a plan counts for all the tables that it names.
+    fn note_unplanned(&mut self, text: &str, tables: &[&TableDesc]) {
+        let words = words(text);
+        let grouped = named_in(&words, tables).into_iter().filter(|table| may_group_by_key(&words, table));
+        self.grouped.extend(grouped.map(|table| table.id));
+        self.note_text(text, tables);
+    }
+
+    /// Notes all habits but the grouping, which the catalog knows exactly for a view.
     fn note_text(&mut self, text: &str, tables: &[&TableDesc]) {
         let words = words(text);
-        let named: Vec<&TableDesc> =
-            tables.iter().copied().filter(|table| words.contains(&table.name.to_lowercase())).collect();
+        let named = named_in(&words, tables);
         self.note_ranks(text, &named);
         self.note_upserts(text, &named);
         let locks = LOCKS.iter().any(|lock| says(&words, lock));
         for table in named {
-            self.grouped.extend(may_group_by_key(&words, table).then_some(table.id));
             self.locked.extend(locks.then_some(table.id));
             let owner = owner_of(table).map(|column| table.part_name(table.ordinal(column)).to_lowercase());
             let is_of_one_owner = owner.is_some_and(|name| words.contains(&name));
@@ -226,11 +271,14 @@ fn owner_of(table: &TableDesc) -> Option<ColumnId> {
     table.primary.columns.first().filter(|_| table.primary.columns.len() > 1).map(|part| part.column)
 }
 
-/// `true` if the columns of the table's key follow a GROUP BY.
+/// `true` if the columns of the table's key follow a GROUP BY, or are among the results of one that has a position.
 fn may_group_by_key(words: &[String], table: &TableDesc) -> bool {
     let Some(at) = words.windows(GROUPS.len()).position(|window| window == GROUPS) else { return false };
-    table
-        .key_ordinals()
-        .into_iter()
-        .all(|ordinal| words[at..].contains(&table.part_name(ordinal).to_lowercase()))
+    let words: Vec<&str> = words.iter().map(String::as_str).collect();
+    let mut keys = words[at + GROUPS.len()..].to_vec();
+    if keys.first().copied().is_some_and(is_position) {
+        keys.extend(results(&words));
+    }
+    let mut names = table.key_ordinals().into_iter().map(|ordinal| table.part_name(ordinal).to_lowercase());
+    names.all(|name| keys.contains(&name.as_str()))
 }
