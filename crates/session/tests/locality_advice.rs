@@ -192,9 +192,25 @@ async fn known_statements_and_routines_keep_their_keys_and_queues() {
             "create view titles as select title from app_board group by id, title",
             "app_board app_card app_workspace",
         ),
+        (
+            "create temp table ids (i int); select title from app_board, ids group by id",
+            "app_card app_workspace",
+        ),
+        (
+            "select title from app_board where 'a' is not null and concat(title, 'x') <> '' group by id",
+            "app_card app_workspace",
+        ),
     ] {
         assert_eq!(families(&format!("{BOARDS}; {habit}")).await, [expected], "{habit}");
     }
+}
+
+#[tokio::test]
+async fn a_statement_that_is_too_long_to_be_judged_is_reported() {
+    let (_world, mut session, _) = advised(BOARDS).await;
+    run(&mut session, &format!("select title from app_board where id in (0{})", ", 1".repeat(6000))).await;
+    let out = run_block(&mut session, ADVICE).await;
+    assert!(out.contains("1 of the statements are too long"), "{out}");
 }
 
 #[tokio::test]

@@ -107,26 +107,36 @@ fn has_worked(record: &StatementRecord) -> bool {
     record.executions() > record.failures()
 }
 
-/// Plans the known statements of the session's database whose texts `is_wanted` picks, and shows each text and its
-/// plan to `visit`.
+/// Plans the known statements of the session's database whose texts `is_wanted` picks, and shows each text to `visit`,
+/// with its plan if it has one. Of a statement without a sample, only the start is known. Warns the client of those that
+/// are too long for one.
 pub(crate) async fn plan_known_statements(
     stmt: &Statement,
     is_wanted: fn(&str) -> bool,
-    visit: &mut (dyn FnMut(&str, &PlannedStatement) + Send),
+    visit: &mut (dyn FnMut(&str, Option<&PlannedStatement>) + Send),
 ) -> Result<()> {
     let name = stmt.session.database();
     let Some(database) = stmt.catalog.database(name) else { return Ok(()) };
+    let mut too_long = 0;
     for record in &of_cluster(stmt).await? {
         let source = record.source.as_ref().filter(|source| source.database_id == database.id.0);
-        let Some((source, sample)) = source.zip(record.sample.as_ref()) else { continue };
-        if !has_worked(record) || !is_wanted(&sample.text) {
+        let Some(source) = source.filter(|_| has_worked(record)) else { continue };
+        let sample = record.sample.as_ref().filter(|sample| !sample.text.is_empty());
+        too_long += usize::from(record.sample.is_some() && sample.is_none());
+        let text = sample.map_or(record.statement.as_str(), |sample| sample.text.as_str());
+        if !is_wanted(text) {
             continue;
         }
-        let rehearsal = Rehearsal { source, sample, clock: RunClock::of(&stmt.eval) };
-        rehearsal.plan((&stmt.catalog, name)).iter().for_each(|planned| visit(&sample.text, planned));
+        let rehearsal = sample.map(|sample| Rehearsal { source, sample, clock: RunClock::of(&stmt.eval) });
+        visit(text, rehearsal.and_then(|own| own.plan((&stmt.catalog, name)).ok()).as_ref());
         // A cancelled planning must not pass for a statement that cannot be planned.
         stmt.cancel.check()?;
         stmt.checkpoint().await?;
+    }
+    if too_long > 0 {
+        let message = format!("{too_long} of the statements are too long to be judged beyond their start");
+        let hint = "They have no sample in meridian.statements.";
+        stmt.session.warn(SqlError::new(SqlState::WARNING, message).with_hint(hint));
     }
     Ok(())
 }

@@ -133,6 +133,14 @@ fn spelled(sql: &Sql, catalog: &CatalogSnapshot) -> String {
     text
 }
 
+/// `false` for a change of the schema, whose checks and policies only look like habits.
+fn runs_query(text: &str) -> bool {
+    let words = words(text);
+    let words: Vec<&str> = words.iter().map(String::as_str).collect();
+    matches!(words[..], ["select" | "with" | "insert" | "update" | "delete" | "merge", ..])
+        || matches!(words[..], ["create", "temp" | "temporary", ..]) && words.contains(&"select")
+}
+
 fn may_matter(text: &str) -> bool {
     let words = words(text);
     [GROUPS, ARBITERS].iter().chain(&LOCKS).any(|phrase| says(&words, phrase))
@@ -142,8 +150,12 @@ fn may_matter(text: &str) -> bool {
 impl Habits {
     pub(super) async fn of(stmt: &Statement, database: DatabaseId, tables: &[&TableDesc]) -> Result<Habits> {
         let mut habits = Habits::default();
-        plan_known_statements(stmt, may_matter, &mut |text, planned| habits.note_plan(text, planned, tables))
-            .await?;
+        plan_known_statements(stmt, may_matter, &mut |text, planned| match planned {
+            Some(planned) => habits.note_plan(text, planned, tables),
+            None if runs_query(text) => habits.note_unplanned(text, tables),
+            None => {}
+        })
+        .await?;
         let catalog = &*stmt.catalog;
         let policies = tables.iter().flat_map(|table| &table.notes.security.policies);
         let conditions = policies.flat_map(|policy| policy.using.iter().chain(&policy.check));
