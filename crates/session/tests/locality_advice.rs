@@ -206,6 +206,31 @@ async fn known_statements_and_routines_keep_their_keys_and_queues() {
 }
 
 #[tokio::test]
+async fn a_queue_stays_out_of_families_unless_it_is_polled_by_tenant() {
+    const JOBS: &str = "
+        create table teams (id int primary key);
+        create table notes (team int references teams, id int, primary key (team, id));
+        create table jobs (team int references teams, id int, state text, primary key (team, id))";
+    let poll = "select team, id from jobs order by id limit 1 for update skip locked";
+    let own = poll.replace("order", "where team = 1 order");
+    let routine = |body: &str| format!("create procedure take() language sql as '{body}'");
+    for (habit, expected) in [
+        (format!("update jobs set state = 'taken' where (team, id) in ({poll})"), "notes teams"),
+        (routine(poll), "notes teams"),
+        (r#"alter table jobs rename to "OutboxEvent""#.to_owned(), "notes teams"),
+        (routine(&own), "jobs notes teams"),
+        (own.clone(), "jobs notes teams"),
+    ] {
+        assert_eq!(families(&format!("{JOBS}; {habit}")).await, [expected], "{habit}");
+    }
+    let root = "
+        create table jobs (id int primary key);
+        create table logs (job int references jobs, n int, primary key (job, n));
+        select id from jobs order by id limit 1 for update skip locked";
+    assert_eq!(families(root).await, [""; 0]);
+}
+
+#[tokio::test]
 async fn a_statement_that_is_too_long_to_be_judged_is_reported() {
     let (_world, mut session, _) = advised(BOARDS).await;
     run(&mut session, &format!("select title from app_board where id in (0{})", ", 1".repeat(6000))).await;

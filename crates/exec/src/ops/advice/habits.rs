@@ -193,13 +193,12 @@ impl Habits {
         if planned.locks_rows {
             let accesses = Accesses::of(planned);
             for (table, locking) in &accesses.locks {
-                let is_of_one_owner = accesses.reads.iter().any(|read| {
+                // A statement may poll all tenants, and then change the rows that it has found by their keys.
+                let mut reads = accesses.reads.iter().filter(|read| read.table.id == table.id);
+                let is_of_one_owner = reads.all(|read| {
                     let index = table.all_indexes().find(|index| index.id == read.index);
                     let first = index.and_then(|index| index.columns.first()).map(|part| part.column);
-                    read.table.id == table.id
-                        && read.is_narrowed
-                        && first.is_some()
-                        && first == owner_of(table)
+                    read.is_narrowed && first.is_some() && first == owner_of(table)
                 });
                 self.locked.insert(table.id);
                 self.polled
@@ -226,7 +225,7 @@ impl Habits {
         for table in named {
             self.locked.extend(locks.then_some(table.id));
             let owner = owner_of(table).map(|column| table.part_name(table.ordinal(column)).to_lowercase());
-            let is_of_one_owner = owner.is_some_and(|name| words.contains(&name));
+            let is_of_one_owner = owner.is_some_and(|name| condition_of_poll(&words).contains(&name));
             self.polled.extend((says(&words, SKIPS) && !is_of_one_owner).then_some(table.id));
         }
     }
@@ -276,6 +275,14 @@ impl Habits {
     pub(super) fn is_queue(&self, table: &TableDesc) -> bool {
         self.polled.contains(&table.id) || names::means_queue(&table.name)
     }
+}
+
+/// The words of the WHERE clause before a SKIP LOCKED.
+fn condition_of_poll(words: &[String]) -> &[String] {
+    let end = words.iter().position(|word| word == "skip").unwrap_or(0);
+    let query = words[..end].rsplit(|word| word == "select").next().unwrap_or_default();
+    let condition = query.split(|word| word == "where").nth(1).unwrap_or_default();
+    condition.split(|word| word == "order").next().unwrap_or_default()
 }
 
 /// The first column of a key of several, which may be a tenant.

@@ -72,7 +72,8 @@ pub(super) fn means_users(table: &str) -> bool {
 
 /// `true` for the usual names of a table that is polled.
 pub(super) fn means_queue(table: &str) -> bool {
-    table.split('_').any(|word| ends_in(word, &["queue", "outbox"]))
+    let name = table.to_lowercase();
+    name.contains("queue") || name.contains("outbox")
 }
 
 /// `true` for the usual names of lookup tables, also behind a prefix.

@@ -172,6 +172,11 @@ impl<'a> Candidate<'a> {
 
     /// The tables that would join, of those that the layout has left.
     fn joining(&self, survey: &Survey<'a>, layout: &Layout<'a>) -> Vec<Holder<'a>> {
+        // A poll of a root crosses the rows of its members. A tenant's table is polled too, but only by rare chores.
+        let is_new_root = !self.lacks_root && !self.exists();
+        if is_new_root && survey.habits.is_queue(self.anchor.table) && !self.is_named_tenant() {
+            return Vec::new();
+        }
         let is_able = |own: &&Holder<'a>| match own.table.family() {
             Some(family) => Some(family) == self.anchor.table.family(),
             None => {
