@@ -134,32 +134,50 @@ const BOARDS: &str = "
     create table app_card (id serial primary key, workspace_id int not null references app_workspace,
         owner_id int not null references accounts_user, board_id int not null references app_board)";
 
-#[tokio::test]
-async fn users_do_not_outvote_a_tenant_behind_a_prefix() {
+/// [`BOARDS`], and many more tables that name only a user.
+fn boards_and_tokens() -> String {
     let own = (0..9).map(|n| {
         format!("; create table token{n} (id int primary key, u int not null references accounts_user)")
     });
-    let (_world, mut session, steps) = advised(&(BOARDS.to_owned() + &own.collect::<String>())).await;
+    BOARDS.to_owned() + &own.collect::<String>()
+}
+
+#[tokio::test]
+async fn users_do_not_outvote_a_tenant_behind_a_prefix() {
+    let (_world, mut session, steps) = advised(&boards_and_tokens()).await;
     assert_eq!(run(&mut session, FAMILIES).await, ["app_board app_card app_workspace"]);
     assert!(!steps.iter().any(|step| step.ends_with("GLOBAL")), "{steps:#?}");
 }
 
 #[tokio::test]
+async fn tables_that_lack_the_tenant_are_not_keyed_by_their_authors() {
+    let schema = "
+        create table users (id int primary key);
+        create table teams (id int primary key);
+        create table boards (id int primary key, team int not null references teams);
+        create table cards (id int primary key, board int not null references boards, author int not null references users);
+        create table notes (id int primary key, card int not null references cards, author int not null references users)";
+    assert_eq!(families(schema).await, ["boards teams"]);
+}
+
+#[tokio::test]
 async fn close_candidates_are_left_to_the_user() {
-    let world = World::new().await;
-    let mut session = world.session().await;
-    for statement in BOARDS.replace("workspace", "clinic").split(';') {
-        run(&mut session, statement).await;
+    for schema in [BOARDS.to_owned(), boards_and_tokens()] {
+        let world = World::new().await;
+        let mut session = world.session().await;
+        for statement in schema.replace("workspace", "clinic").split(';') {
+            run(&mut session, statement).await;
+        }
+        let mut questions = run(&mut session, ADVICE).await;
+        questions.sort();
+        let root = |name| format!("-- ALTER TABLE public.{name} SET INTERLEAVE IN public.{name}");
+        assert_eq!(questions, ["accounts_user", "app_clinic"].map(root));
+        run(&mut session, &questions[1][3..]).await;
+        for step in run(&mut session, ADVICE).await {
+            run(&mut session, &step).await;
+        }
+        assert_eq!(run(&mut session, FAMILIES).await, ["app_board app_card app_clinic"]);
     }
-    let mut questions = run(&mut session, ADVICE).await;
-    questions.sort();
-    let root = |name| format!("-- ALTER TABLE public.{name} SET INTERLEAVE IN public.{name}");
-    assert_eq!(questions, ["accounts_user", "app_clinic"].map(root));
-    run(&mut session, &questions[1][3..]).await;
-    for step in run(&mut session, ADVICE).await {
-        run(&mut session, &step).await;
-    }
-    assert_eq!(run(&mut session, FAMILIES).await, ["app_board app_card app_clinic"]);
 }
 
 #[tokio::test]

@@ -186,7 +186,12 @@ impl<'a> Candidate<'a> {
             }
         };
         let mut able: Vec<Holder<'a>> = self.others().filter(is_able).cloned().collect();
-        let takes_new_keys = self.merits_new_keys(&able);
+        // Beside a tenant, users are the authors of the tables that it has left, and not their owners.
+        let is_elsewhere =
+            |table: &&TableDesc| table.family().is_some_and(|own| Some(own) != self.anchor.table.family());
+        let is_of_authors =
+            self.is_of_users() && (!layout.families.is_empty() || survey.tables.iter().any(is_elsewhere));
+        let takes_new_keys = !is_of_authors && self.merits_new_keys(&able);
         able.retain(|own| own.table.family().is_none() && (own.leads_key() || takes_new_keys));
         able
     }
@@ -286,6 +291,13 @@ fn rivals<'a>(survey: &Survey<'a>, all: &[(usize, Candidate<'a>)]) -> Vec<&'a Ta
         return Vec::new();
     }
     let is_rival = |(own, other): &&(usize, Candidate<'a>)| {
+        // Many tables name their author, so users win the count without being the tenant.
+        if best.is_of_users() && !other.lacks_root {
+            let tables = other.joining(survey, &Layout::default()).len();
+            if tables > 0 && other.is_named_tenant() || tables > 1 && best.competes_with(survey, other) {
+                return true;
+            }
+        }
         let is_close = match (best.is_named_tenant(), other.is_named_tenant()) {
             (true, false) => false,
             (false, true) => 2 * own > *score,
