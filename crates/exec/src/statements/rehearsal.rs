@@ -108,8 +108,8 @@ fn has_worked(record: &StatementRecord) -> bool {
 }
 
 /// Plans the known statements of the session's database whose texts `is_wanted` picks, and shows each text to `visit`,
-/// with its plan if it has one. Of a statement without a sample, only the start is known. Warns the client of those that
-/// are too long for one.
+/// with its plan if it has one. Of a statement without a sample, only the start is known. Warns the client of those
+/// that are too long for one.
 pub(crate) async fn plan_known_statements(
     stmt: &Statement,
     is_wanted: fn(&str) -> bool,

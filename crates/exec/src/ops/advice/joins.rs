@@ -148,7 +148,7 @@ impl Script<'_> {
         let action = format!("DROP CONSTRAINT {name}, ADD CONSTRAINT {name} PRIMARY KEY ({new})");
         let price = format!(
             "{} Can break ORMs that expect the key ({old}), and new statements with GROUP BY {old}. \
-             A lookup without the tenant reads two shards.",
+             A new foreign key must name ({old}). A lookup without the tenant reads two shards.",
             self.rewrite(table)
         );
         self.steps.push(self.survey.alter(
