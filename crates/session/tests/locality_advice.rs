@@ -134,32 +134,50 @@ const BOARDS: &str = "
     create table app_card (id serial primary key, workspace_id int not null references app_workspace,
         owner_id int not null references accounts_user, board_id int not null references app_board)";
 
-#[tokio::test]
-async fn users_do_not_outvote_a_tenant_behind_a_prefix() {
+/// [`BOARDS`], and many more tables that name only a user.
+fn boards_and_tokens() -> String {
     let own = (0..9).map(|n| {
         format!("; create table token{n} (id int primary key, u int not null references accounts_user)")
     });
-    let (_world, mut session, steps) = advised(&(BOARDS.to_owned() + &own.collect::<String>())).await;
+    BOARDS.to_owned() + &own.collect::<String>()
+}
+
+#[tokio::test]
+async fn users_do_not_outvote_a_tenant_behind_a_prefix() {
+    let (_world, mut session, steps) = advised(&boards_and_tokens()).await;
     assert_eq!(run(&mut session, FAMILIES).await, ["app_board app_card app_workspace"]);
     assert!(!steps.iter().any(|step| step.ends_with("GLOBAL")), "{steps:#?}");
 }
 
 #[tokio::test]
+async fn tables_that_lack_the_tenant_are_not_keyed_by_their_authors() {
+    let schema = "
+        create table users (id int primary key);
+        create table teams (id int primary key);
+        create table boards (id int primary key, team int not null references teams);
+        create table cards (id int primary key, board int not null references boards, author int not null references users);
+        create table notes (id int primary key, card int not null references cards, author int not null references users)";
+    assert_eq!(families(schema).await, ["boards teams"]);
+}
+
+#[tokio::test]
 async fn close_candidates_are_left_to_the_user() {
-    let world = World::new().await;
-    let mut session = world.session().await;
-    for statement in BOARDS.replace("workspace", "clinic").split(';') {
-        run(&mut session, statement).await;
+    for schema in [BOARDS.to_owned(), boards_and_tokens()] {
+        let world = World::new().await;
+        let mut session = world.session().await;
+        for statement in schema.replace("workspace", "clinic").split(';') {
+            run(&mut session, statement).await;
+        }
+        let mut questions = run(&mut session, ADVICE).await;
+        questions.sort();
+        let root = |name| format!("-- ALTER TABLE public.{name} SET INTERLEAVE IN public.{name}");
+        assert_eq!(questions, ["accounts_user", "app_clinic"].map(root));
+        run(&mut session, &questions[1][3..]).await;
+        for step in run(&mut session, ADVICE).await {
+            run(&mut session, &step).await;
+        }
+        assert_eq!(run(&mut session, FAMILIES).await, ["app_board app_card app_clinic"]);
     }
-    let mut questions = run(&mut session, ADVICE).await;
-    questions.sort();
-    let root = |name| format!("-- ALTER TABLE public.{name} SET INTERLEAVE IN public.{name}");
-    assert_eq!(questions, ["accounts_user", "app_clinic"].map(root));
-    run(&mut session, &questions[1][3..]).await;
-    for step in run(&mut session, ADVICE).await {
-        run(&mut session, &step).await;
-    }
-    assert_eq!(run(&mut session, FAMILIES).await, ["app_board app_card app_clinic"]);
 }
 
 #[tokio::test]
@@ -180,9 +198,62 @@ async fn known_statements_and_routines_keep_their_keys_and_queues() {
             "create function titles() returns setof text language sql as 'select title from app_board group by id'",
             "app_card app_workspace",
         ),
+        (
+            "create policy titled on app_card using (exists (select title from app_board b group by b.id))",
+            "app_card app_workspace",
+        ),
+        (
+            "create function titles() returns table (i int, t text) language sql as 'select id, title from app_board group by 1'",
+            "app_card app_workspace",
+        ),
+        (
+            "create view titles as select title from app_board group by id, title",
+            "app_board app_card app_workspace",
+        ),
+        (
+            "create temp table ids (i int); select title from app_board, ids group by id",
+            "app_card app_workspace",
+        ),
+        (
+            "select title from app_board where 'a' is not null and concat(title, 'x') <> '' group by id",
+            "app_card app_workspace",
+        ),
     ] {
         assert_eq!(families(&format!("{BOARDS}; {habit}")).await, [expected], "{habit}");
     }
+}
+
+#[tokio::test]
+async fn a_queue_stays_out_of_families_unless_it_is_polled_by_tenant() {
+    const JOBS: &str = "
+        create table teams (id int primary key);
+        create table notes (team int references teams, id int, primary key (team, id));
+        create table jobs (team int references teams, id int, state text, primary key (team, id))";
+    let poll = "select team, id from jobs order by id limit 1 for update skip locked";
+    let own = poll.replace("order", "where team = 1 order");
+    let routine = |body: &str| format!("create procedure take() language sql as '{body}'");
+    for (habit, expected) in [
+        (format!("update jobs set state = 'taken' where (team, id) in ({poll})"), "notes teams"),
+        (routine(poll), "notes teams"),
+        (r#"alter table jobs rename to "OutboxEvent""#.to_owned(), "notes teams"),
+        (routine(&own), "jobs notes teams"),
+        (own.clone(), "jobs notes teams"),
+    ] {
+        assert_eq!(families(&format!("{JOBS}; {habit}")).await, [expected], "{habit}");
+    }
+    let root = "
+        create table jobs (id int primary key);
+        create table logs (job int references jobs, n int, primary key (job, n));
+        select id from jobs order by id limit 1 for update skip locked";
+    assert_eq!(families(root).await, [""; 0]);
+}
+
+#[tokio::test]
+async fn a_statement_that_is_too_long_to_be_judged_is_reported() {
+    let (_world, mut session, _) = advised(BOARDS).await;
+    run(&mut session, &format!("select title from app_board where id in (0{})", ", 1".repeat(6000))).await;
+    let out = run_block(&mut session, ADVICE).await;
+    assert!(out.contains("1 of the statements are too long"), "{out}");
 }
 
 #[tokio::test]
@@ -197,6 +268,14 @@ async fn a_sequence_keeps_its_order_if_statements_rank_rows_by_it() {
             "create function newest() returns bigint language sql as 'select max(id) from pets'",
             "clinics visits",
         ),
+        ("select distinct on (clinic) mother from pets order by clinic, id desc", "clinics visits"),
+        ("select id, mother from pets order by 1 desc", "clinics visits"),
+        ("select id as pk from pets order by pk", "clinics visits"),
+        ("select mother from pets where (id, clinic) > (1, 1)", "clinics visits"),
+        ("select mother from pets where id not between 1 and 7", "clinics visits"),
+        ("select id from (select * from pets order by mother) p where id = 7", "clinics pets visits"),
+        ("create view newest as select mother from pets order by id desc limit 1", "clinics visits"),
+        ("create materialized view newest as select max(id) from pets", "clinics visits"),
         ("select mother from pets where id <> 7 and clinic > 0 order by mother", "clinics pets visits"),
     ] {
         let steps = advised(&format!("{RAILS}; {habit}")).await.2;

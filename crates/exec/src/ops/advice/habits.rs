@@ -2,10 +2,13 @@
 
 use std::collections::BTreeSet;
 
-use meridian_catalog::{CatalogSnapshot, ColumnId, DatabaseId, Object, ObjectId, Sql, TableDesc, TableId};
+use meridian_catalog::{
+    CatalogSnapshot, ColumnId, DatabaseId, Object, ObjectId, Part, Piece, Sql, TableDesc, TableId, objects,
+    pieces,
+};
 use meridian_datum::Result;
 use meridian_kv_api::LockWait;
-use meridian_plan::{Accesses, PlannedStatement};
+use meridian_plan::{Accesses, PlannedStatement, without_literals};
 
 use super::names;
 use crate::context::Statement;
@@ -16,6 +19,7 @@ const ARBITERS: &[&str] = &["on", "constraint"];
 const SKIPS: &[&str] = &["skip", "locked"];
 const LOCKS: [&[&str]; 4] =
     [&["for", "update"], &["for", "share"], &["for", "no", "key"], &["for", "key", "share"]];
+const ENDS_OF_ORDER: [&str; 5] = ["limit", "offset", "fetch", "for", "returning"];
 
 #[derive(Default)]
 pub(super) struct Habits {
@@ -41,17 +45,100 @@ fn says(words: &[String], phrase: &[&str]) -> bool {
     words.windows(phrase.len()).any(|window| window == phrase)
 }
 
-/// The operands of `<` and its kin, BETWEEN, `min` and `max`, and the first key of each ORDER BY. They are in lower
-/// case, and keep their qualifiers.
+/// The tokens within the parentheses with which `tokens` begin, or else the first one. A subquery has none.
+fn operand<'t>(tokens: impl Iterator<Item = &'t str>, open: &str) -> Vec<&'t str> {
+    let (mut found, mut depth) = (Vec::new(), 0);
+    for token in tokens {
+        match token {
+            "select" => return Vec::new(),
+            "(" | ")" => depth += if token == open { 1 } else { -1 },
+            _ => found.push(token),
+        }
+        if depth <= 0 {
+            break;
+        }
+    }
+    found
+}
+
+/// The list of an ORDER BY, given the tokens behind these words.
+fn sort_keys<'t>(tokens: &[&'t str]) -> Vec<&'t str> {
+    let mut depth = 0;
+    let is_in_list = |token: &&'t str| {
+        depth += i32::from(*token == "(") - i32::from(*token == ")");
+        depth >= 0 && !ENDS_OF_ORDER.contains(token)
+    };
+    tokens.iter().copied().take_while(is_in_list).collect()
+}
+
+/// The tokens between each SELECT and its FROM, to which a position in a GROUP BY or an ORDER BY may refer.
+fn results<'t>(tokens: &[&'t str]) -> Vec<&'t str> {
+    let queries = tokens.split(|token| *token == "select").skip(1);
+    queries.flat_map(|query| query.iter().copied().take_while(|token| *token != "from")).collect()
+}
+
+/// A text without literals has `_` for a position.
+fn is_position(token: &str) -> bool {
+    token == "_" || token.parse::<u16>().is_ok()
+}
+
+/// The operands of `<` and its kin, BETWEEN, `min` and `max`, and the keys of each ORDER BY, also those behind an alias
+/// or a position. They are in lower case, and keep their qualifiers.
 fn ranked_names(text: &str) -> Vec<String> {
     let text = text.to_lowercase().replace('"', "").replace("<>", " ").replace(['<', '>'], " < ");
-    let all = text.split(|c: char| !c.is_alphanumeric() && !matches!(c, '_' | '.' | '<'));
+    let text = text.replace('(', " ( ").replace(')', " ) ");
+    let all = text.split(|c: char| !c.is_alphanumeric() && !"_.$<()".contains(c));
     let tokens: Vec<&str> = all.filter(|token| !token.is_empty()).collect();
-    let is_ranked = |at: &usize| {
-        matches!(tokens[..*at], [.., "<" | "min" | "max"] | [.., "order", "by"])
-            || matches!(tokens[*at + 1..], ["<" | "between", ..])
+    let mut names: BTreeSet<&str> = BTreeSet::new();
+    let mut has_position = false;
+    for (at, token) in tokens.iter().copied().enumerate() {
+        let (before, after) = (&tokens[..at], &tokens[at + 1..]);
+        if matches!(token, "<" | "between") {
+            names.extend(operand(before.iter().rev().copied().skip_while(|word| *word == "not"), ")"));
+        }
+        if matches!(token, "<" | "min" | "max") {
+            names.extend(operand(after.iter().copied(), "("));
+        }
+        if token == "by" && before.ends_with(&["order"]) {
+            let keys = sort_keys(after);
+            has_position |= keys.iter().copied().any(is_position);
+            names.extend(keys);
+        }
+    }
+    if has_position {
+        names.extend(results(&tokens));
+    }
+    let aliases = tokens.windows(3).filter(|words| words[1] == "as" && names.contains(&words[2]));
+    aliases.map(|words| words[0]).chain(names.iter().copied()).map(str::to_owned).collect()
+}
+
+fn named_in<'a>(words: &[String], tables: &[&'a TableDesc]) -> Vec<&'a TableDesc> {
+    tables.iter().copied().filter(|table| words.contains(&table.name.to_lowercase())).collect()
+}
+
+/// A stored text with the present names of relations and columns in place of their marks.
+fn spelled(sql: &Sql, catalog: &CatalogSnapshot) -> String {
+    let name = |number: usize| match *sql.refs.get(number)? {
+        (id, Part::Column(column)) => catalog.column_name(id, column),
+        (id, _) => objects::relation_name(catalog, id.0),
     };
-    (0..tokens.len()).filter(is_ranked).map(|at| tokens[at].to_owned()).collect()
+    let mut text = String::new();
+    for piece in pieces(&sql.text) {
+        text.push_str(match piece {
+            Piece::Text(own) => own,
+            Piece::Reference(number) => name(number).unwrap_or(""),
+            _ => "",
+        });
+    }
+    text
+}
+
+/// `false` for a change of the schema, whose checks and policies only look like habits.
+fn runs_query(text: &str) -> bool {
+    let words = words(text);
+    let words: Vec<&str> = words.iter().map(String::as_str).collect();
+    matches!(words[..], ["select" | "with" | "insert" | "update" | "delete" | "merge", ..])
+        || matches!(words[..], ["create", "temp" | "temporary", ..]) && words.contains(&"select")
 }
 
 fn may_matter(text: &str) -> bool {
@@ -63,17 +150,36 @@ fn may_matter(text: &str) -> bool {
 impl Habits {
     pub(super) async fn of(stmt: &Statement, database: DatabaseId, tables: &[&TableDesc]) -> Result<Habits> {
         let mut habits = Habits::default();
-        plan_known_statements(stmt, may_matter, &mut |text, planned| habits.note_plan(text, planned, tables))
-            .await?;
-        let bodies = stmt.catalog.database_objects(database).filter_map(|object| match object {
-            Object::Routine(routine) => Some(routine.body.as_str()),
-            _ => None,
-        });
+        plan_known_statements(stmt, may_matter, &mut |text, planned| match planned {
+            Some(planned) => habits.note_plan(text, planned, tables),
+            None if runs_query(text) => habits.note_unplanned(text, tables),
+            None => {}
+        })
+        .await?;
+        let catalog = &*stmt.catalog;
         let policies = tables.iter().flat_map(|table| &table.notes.security.policies);
         let conditions = policies.flat_map(|policy| policy.using.iter().chain(&policy.check));
-        for text in bodies.chain(conditions.map(|sql| &*sql.text)) {
+        let mut texts: Vec<String> = conditions.map(|sql| spelled(sql, catalog)).collect();
+        let stored = catalog.database_tables(database).filter_map(|table| table.materialized.as_ref());
+        let mut views: Vec<&Sql> = stored.map(|view| &view.query).collect();
+        for object in catalog.database_objects(database) {
+            match object {
+                Object::View(view) => views.push(&view.query),
+                Object::Routine(routine) => {
+                    // A literal may hold a statement for EXECUTE. But a semicolon in it, or in a comment, ends none.
+                    let bodies = [routine.body.clone(), without_literals(&routine.body, usize::MAX)];
+                    texts.extend(bodies.iter().flat_map(|body| body.split(';')).map(str::to_owned));
+                }
+                _ => {}
+            }
+        }
+        for view in views {
             stmt.cancel.check()?;
-            text.split(';').filter(|part| may_matter(part)).for_each(|part| habits.note_text(part, tables));
+            habits.note_text(&spelled(view, catalog), tables);
+        }
+        for text in texts.iter().filter(|text| may_matter(text)) {
+            stmt.cancel.check()?;
+            habits.note_unplanned(text, tables);
         }
         Ok(habits)
     }
@@ -87,13 +193,12 @@ impl Habits {
         if planned.locks_rows {
             let accesses = Accesses::of(planned);
             for (table, locking) in &accesses.locks {
-                let is_of_one_owner = accesses.reads.iter().any(|read| {
+                // A statement may poll all tenants, and then change the rows that it has found by their keys.
+                let mut reads = accesses.reads.iter().filter(|read| read.table.id == table.id);
+                let is_of_one_owner = reads.all(|read| {
                     let index = table.all_indexes().find(|index| index.id == read.index);
                     let first = index.and_then(|index| index.columns.first()).map(|part| part.column);
-                    read.table.id == table.id
-                        && read.is_narrowed
-                        && first.is_some()
-                        && first == owner_of(table)
+                    read.is_narrowed && first.is_some() && first == owner_of(table)
                 });
                 self.locked.insert(table.id);
                 self.polled
@@ -102,19 +207,25 @@ impl Habits {
         }
     }
 
-    /// The statements of routines have no samples, so each counts for all the tables that it names.
+    /// A text without a plan counts for all the tables that it names.
+    fn note_unplanned(&mut self, text: &str, tables: &[&TableDesc]) {
+        let words = words(text);
+        let grouped = named_in(&words, tables).into_iter().filter(|table| may_group_by_key(&words, table));
+        self.grouped.extend(grouped.map(|table| table.id));
+        self.note_text(text, tables);
+    }
+
+    /// Notes all habits but the grouping, which the catalog knows exactly for a view.
     fn note_text(&mut self, text: &str, tables: &[&TableDesc]) {
         let words = words(text);
-        let named: Vec<&TableDesc> =
-            tables.iter().copied().filter(|table| words.contains(&table.name.to_lowercase())).collect();
+        let named = named_in(&words, tables);
         self.note_ranks(text, &named);
         self.note_upserts(text, &named);
         let locks = LOCKS.iter().any(|lock| says(&words, lock));
         for table in named {
-            self.grouped.extend(may_group_by_key(&words, table).then_some(table.id));
             self.locked.extend(locks.then_some(table.id));
             let owner = owner_of(table).map(|column| table.part_name(table.ordinal(column)).to_lowercase());
-            let is_of_one_owner = owner.is_some_and(|name| words.contains(&name));
+            let is_of_one_owner = owner.is_some_and(|name| condition_of_poll(&words).contains(&name));
             self.polled.extend((says(&words, SKIPS) && !is_of_one_owner).then_some(table.id));
         }
     }
@@ -166,16 +277,27 @@ impl Habits {
     }
 }
 
+/// The words of the WHERE clause before a SKIP LOCKED.
+fn condition_of_poll(words: &[String]) -> &[String] {
+    let end = words.iter().position(|word| word == "skip").unwrap_or(0);
+    let query = words[..end].rsplit(|word| word == "select").next().unwrap_or_default();
+    let condition = query.split(|word| word == "where").nth(1).unwrap_or_default();
+    condition.split(|word| word == "order").next().unwrap_or_default()
+}
+
 /// The first column of a key of several, which may be a tenant.
 fn owner_of(table: &TableDesc) -> Option<ColumnId> {
     table.primary.columns.first().filter(|_| table.primary.columns.len() > 1).map(|part| part.column)
 }
 
-/// `true` if the columns of the table's key follow a GROUP BY.
+/// `true` if the columns of the table's key follow a GROUP BY, or are among the results of one that has a position.
 fn may_group_by_key(words: &[String], table: &TableDesc) -> bool {
     let Some(at) = words.windows(GROUPS.len()).position(|window| window == GROUPS) else { return false };
-    table
-        .key_ordinals()
-        .into_iter()
-        .all(|ordinal| words[at..].contains(&table.part_name(ordinal).to_lowercase()))
+    let words: Vec<&str> = words.iter().map(String::as_str).collect();
+    let mut keys = words[at + GROUPS.len()..].to_vec();
+    if keys.first().copied().is_some_and(is_position) {
+        keys.extend(results(&words));
+    }
+    let mut names = table.key_ordinals().into_iter().map(|ordinal| table.part_name(ordinal).to_lowercase());
+    names.all(|name| keys.contains(&name.as_str()))
 }
