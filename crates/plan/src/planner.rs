@@ -74,7 +74,7 @@ fn plan(ctx: &PlanContext<'_>, statement: &ParsedStatement) -> Result<PlannedSta
         return Ok(PlannedStatement { tag: CommandTag::Plain("UPDATE 1"), ..planned });
     }
     let planned = match &*statement.syntax {
-        Syntax::Command(Command::Declare { name, options, query }) => {
+        Syntax::Command(Command::Declare { name, options, query, .. }) => {
             declare(ctx, name, *options, &query.with_hints(&statement.spanner_hints), as_of)?
         }
         Syntax::Command(c) => plan_command(ctx, statement, c, as_of)?,

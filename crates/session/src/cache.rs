@@ -192,28 +192,38 @@ impl CachedPlan {
         CachedPlan { planned: Arc::new(planned), following: following.to_vec(), ..self }
     }
 
-    /// Attaches the statement's statistics entry. Session commands have none. Only a plan on a committed catalog gives a
-    /// sample, so that a migration's own statements are not rehearsed.
+    /// Attaches the statement's statistics entry. Session commands have none, but DECLARE and COPY count as their
+    /// queries: a cursor's name may be new each time. Only a plan on a committed catalog gives a sample, so that a
+    /// migration's own statements are not rehearsed.
     pub(crate) fn counted(self, statistics: &Statistics, sender: &Sender<'_>, is_committed: bool) -> Self {
-        let shape = match &self.planned.plan {
-            StatementPlan::Session(_) => None,
-            _ => {
-                let class = Class::of(&self.planned);
-                self.source.as_ref().map(|(parsed, _)| statistics.shape(&parsed.text, class, sender))
-            }
+        let Some((parsed, types)) = &self.source else { return self };
+        let (text, planned) = match &self.planned.plan {
+            StatementPlan::Session(command) => match (parsed.inner_text(), &**command) {
+                (Some(text), SessionStatement::Declare { query, .. }) => (text, Some(&**query)),
+                (Some(text), _) => (text, None),
+                (None, _) => return self,
+            },
+            _ => (&*parsed.text, Some(&*self.planned)),
         };
-        if let (Some(shape), Some((parsed, types)), true) = (&shape, &self.source, is_committed) {
-            let sample = || Sample::of(&parsed.text, types, &self.planned, sender.catalog).map(Arc::new);
+        let class = match planned {
+            Some(planned) => Class::of(planned),
+            None if self.planned.is_read_only => Class::Select,
+            None => Class::Write,
+        };
+        let shape = statistics.shape(text, class, sender);
+        if let Some(planned) = planned.filter(|_| is_committed) {
+            let sample = || Sample::of(text, types, planned, sender.catalog).map(Arc::new);
             // Version 0 is that of restored samples.
-            statistics.note_sample(shape, sender.catalog.plans_version() + 1, sample);
+            statistics.note_sample(&shape, sender.catalog.plans_version() + 1, sample);
         }
         // A point query does not pass the cache at all, unless it reads stale.
-        if let (Some(shape), StatementPlan::PointSelect(_)) = (&shape, &self.planned.plan) {
+        if let StatementPlan::PointSelect(_) = &self.planned.plan {
             shape.results.set_reason(Some(meridian_services::results::Reason::Point));
         }
-        let counts =
-            shape.as_ref().and_then(|shape| statistics.plan_counts(shape, &self.planned, sender.catalog));
-        CachedPlan { shape, counts, ..self }
+        // A cursor's plan has further columns, and would look like a change of the query's plan.
+        let own = planned.filter(|_| parsed.inner_text().is_none());
+        let counts = own.and_then(|planned| statistics.plan_counts(&shape, planned, sender.catalog));
+        CachedPlan { shape: Some(shape), counts, ..self }
     }
 
     /// Counts a retry in the statement's statistics.

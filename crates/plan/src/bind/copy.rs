@@ -32,10 +32,10 @@ impl Binder<'_> {
     pub(super) fn copy(&mut self, c: &CopySyntax) -> Result<Copy> {
         let mut format = c.options.format(c.from, self.postgres_version().is_18())?;
         let direction = match (&c.source, c.from) {
-            (CopySource::Query(_), true) => {
+            (CopySource::Query(..), true) => {
                 return Err(SqlError::new(SqlState::SYNTAX_ERROR, "COPY FROM needs a table, not a query"));
             }
-            (CopySource::Query(s), false) => {
+            (CopySource::Query(s, _), false) => {
                 let scope = Scope::default();
                 let bound = match &**s {
                     ast::Statement::Query(q) => self.query(q, &scope)?,

@@ -83,7 +83,7 @@ impl ParsedStatement {
             Syntax::Explain { statement, .. } => matches!(&**statement, Syntax::Ast(Statement::Query(_))),
             Syntax::Command(Command::Declare { .. }) => true,
             Syntax::Command(Command::Copy(copy)) => match &copy.source {
-                super::copy::CopySource::Query(query) => matches!(&**query, Statement::Query(_)),
+                super::copy::CopySource::Query(query, _) => matches!(&**query, Statement::Query(_)),
                 super::copy::CopySource::Table { .. } => !copy.from,
             },
             _ => self.is_query(),

@@ -50,7 +50,12 @@ pub(crate) enum Command {
     /// `PREPARE`
     Prepare { name: String, types: Vec<sqlparser::ast::DataType>, statement: Arc<ParsedStatement> },
     /// `DECLARE`
-    Declare { name: String, options: crate::session::CursorOptions, query: Arc<ParsedStatement> },
+    Declare {
+        name: String,
+        options: crate::session::CursorOptions,
+        query: Arc<ParsedStatement>,
+        text: Arc<str>,
+    },
     /// `EXECUTE`
     Execute { name: String, args: Vec<sqlparser::ast::Expr>, explain: Option<Arc<ParsedStatement>> },
     /// `BACKUP`, `RESTORE` and the other statements about backups

@@ -22,8 +22,12 @@ pub(crate) struct CopySyntax {
 /// What is copied.
 #[derive(Debug)]
 pub(crate) enum CopySource {
-    Table { name: TableName, columns: Vec<(String, u32)> },
-    Query(Box<sqlparser::ast::Statement>),
+    Table {
+        name: TableName,
+        columns: Vec<(String, u32)>,
+    },
+    /// The statement in parentheses, and its text.
+    Query(Box<sqlparser::ast::Statement>, Box<str>),
 }
 
 /// Reads what follows the word COPY.
@@ -78,11 +82,13 @@ fn table(c: &mut Cursor<'_>) -> Result<CopySource> {
 }
 
 fn query(c: &mut Cursor<'_>) -> Result<CopySource> {
-    let mut p = parser(c.group()?);
+    let tokens = c.group()?;
+    let text = c.text_of(&tokens).into();
+    let mut p = parser(tokens);
     let mut statement = p.parse_statement().map_err(|e| error::syntax(e, c.source, &p))?;
     super::returning::separate(&mut statement);
     if p.peek_token().token != Token::EOF {
         return Err(error::near(&p.peek_token(), c.source));
     }
-    Ok(CopySource::Query(Box::new(statement)))
+    Ok(CopySource::Query(Box::new(statement), text))
 }

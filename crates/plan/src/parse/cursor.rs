@@ -43,6 +43,12 @@ impl<'a> Cursor<'a> {
         Cursor { tokens, at: 0, source }
     }
 
+    /// The source from the first of these tokens to the last.
+    pub(super) fn text_of(&self, tokens: &[TokenWithSpan]) -> &'a str {
+        let (Some(first), Some(last)) = (tokens.first(), tokens.last()) else { return "" };
+        super::slice(self.source, first.span.start.column, last.span.end.column)
+    }
+
     pub(super) fn peek(&self) -> Option<&'a Token> {
         self.tokens.get(self.at).map(|t| &t.token)
     }

@@ -32,11 +32,13 @@ pub(super) fn declare(c: &mut Cursor<'_>, source: &Arc<str>, range: (usize, usiz
     if rest.is_empty() {
         return Err(c.error());
     }
+    let text = c.text_of(&rest).into();
     let query = Arc::new(parse_query(rest, source, range)?.with_keys());
     Ok(Command::Declare {
         name,
         options: CursorOptions { scroll, hold, is_binary: said.contains(&"BINARY") },
         query,
+        text,
     })
 }
 

@@ -17,6 +17,18 @@ impl ParsedStatement {
         }
     }
 
+    /// The text of the query within a DECLARE or a COPY.
+    pub fn inner_text(&self) -> Option<&str> {
+        match &*self.syntax {
+            Syntax::Command(Command::Declare { text, .. }) => Some(text),
+            Syntax::Command(Command::Copy(copy)) => match &copy.source {
+                super::copy::CopySource::Query(_, text) => Some(text),
+                super::copy::CopySource::Table { .. } => None,
+            },
+            _ => None,
+        }
+    }
+
     /// The command's name if it cannot run inside a transaction block.
     pub fn stands_alone(&self) -> Option<&'static str> {
         match &*self.syntax {
