@@ -51,6 +51,7 @@ mod steering;
 mod stride;
 pub mod subscription;
 mod template;
+pub mod unfinished;
 mod validate;
 mod walk;
 mod wire_types;

@@ -80,6 +80,23 @@ async fn furnished(world: World) -> (World, Session) {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_name_is_not_reported_as_taken_while_its_job_may_fail() {
+    for change in [
+        "alter table t add constraint own check (a > 0)",
+        "alter table t add constraint own foreign key (b) references p",
+        "alter table t add constraint own unique (a)",
+        "create index own on t (a)",
+        "create unique index if not exists own on t (a)",
+    ] {
+        let (world, mut session) = furnished(World::new().await).await;
+        let in_block = format!("begin; insert into other values (1); {change}; commit");
+        check_holds(&world, change, &[change, &in_block], &[]).await;
+        let told = run_block(&mut session, change).await;
+        assert!(told.contains("already exists"), "{change}: {told}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn changes_wait_for_exactly_the_jobs_that_rely_on_their_objects() {
     let cases: [(&str, &[&str], &[&str]); 5] = [
         (

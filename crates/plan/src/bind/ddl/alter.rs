@@ -46,7 +46,9 @@ impl DdlBinder<'_> {
             return self.alter_command(name, false, &AlterSyntax::SetParameters(reset));
         }
         a.actions.iter().try_for_each(|op| super::typed_table::refuse_own_columns(&table, op))?;
-        let ddl = self.alter_with_tables_below(table, &fold_validations(&a.actions), a.table.only)?;
+        let ddl = self
+            .alter_with_tables_below(table.clone(), &fold_validations(&a.actions), a.table.only)
+            .map_err(|error| crate::unfinished::doubt_duplicate(&table, error))?;
         let cascade = a.actions.iter().any(|op| matches!(op, TableAction::DropColumn { cascade: true, .. }));
         self.with_sequence_users(ddl, cascade).and_then(|ddl| self.with_dropped_parts(ddl))
     }

@@ -76,6 +76,7 @@ impl DdlBinder<'_> {
             }
         };
         if self.ctx.snapshot.relation_in(table.schema, &name).is_some() {
+            crate::unfinished::await_index(table, &name)?;
             return self.already_exists(&name, c.if_not_exists);
         }
         let predicate = c.predicate.as_ref().map(|e| self.index_predicate(e, &d)).transpose()?;
