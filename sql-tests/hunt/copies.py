@@ -95,7 +95,9 @@ def load_dump(world: World, target: Database) -> None:
     with world.cluster.connect() as source:
         dump = subprocess.run(["pg_dump", source.info.dsn], capture_output=True)
     psql = ["psql", "-Xq", "-v", "ON_ERROR_STOP=1", target.info.dsn]
-    load = subprocess.run(psql, input=dump.stdout, capture_output=True)
+    # PostgreSQL can't refresh a materialized view of a table that forces its policies, unless they may apply.
+    script = dump.stdout.replace(b"\nSET row_security = off;", b"\nSET row_security = on;", 1)
+    load = subprocess.run(psql, input=script, capture_output=True)
     if dump.returncode or load.returncode:
         raise Fault("dump fails", (dump.stderr + load.stderr).decode())
 
