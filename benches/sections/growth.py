@@ -64,6 +64,8 @@ def turn(size: Size, cluster: Meridian, script: Path) -> tuple[float, float, int
     seconds = turn_seconds(size)
     with tempfile.TemporaryDirectory() as logs:
         command = [f"{PROGRAMS}/pgbench", "-n", "-Mprepared", "--max-tries=100", f"-T{seconds}", f"-f{script}",
+                   # Two that start in the same microsecond would otherwise draw the same keys.
+                   "--random-seed=rand",
                    f"-c{1 if size.small_warehouses else CLIENTS_A_NODE}", "--log", f"--log-prefix={logs}/orders"]
         clients = [subprocess.Popen([*command, url], stdout=subprocess.DEVNULL) for url in cluster.urls]
         codes = [client.wait() for client in clients]
