@@ -51,7 +51,6 @@ mod steering;
 mod stride;
 pub mod subscription;
 mod template;
-pub mod unfinished;
 mod validate;
 mod walk;
 mod wire_types;

@@ -77,6 +77,9 @@ impl DdlServices {
             self.note_claimed(tables.iter().copied());
             match ddl {
                 Ddl::Nothing => return Ok(outcome),
+                Ddl::Doubtful { table, error } => {
+                    return self.end_doubt(committed.table(table.id), error.as_ref()).map(|()| outcome);
+                }
                 Ddl::Several(changes) => {
                     // One claim after the other could deadlock with a transaction that prepares rows of a partition.
                     if !self.defers_claims() {

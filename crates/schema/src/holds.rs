@@ -184,6 +184,20 @@ impl DdlServices {
         self.check_holders(&altering(tables)).await
     }
 
+    /// The outcome of a [`Ddl::Doubtful`] that has not had to wait. `planned` is its table as committed at its planning.
+    ///
+    /// # Errors
+    /// 40001 if the job has ended since then, or else `error`.
+    pub(crate) fn end_doubt(&self, planned: Option<&TableRef>, error: Option<&SqlError>) -> Result<()> {
+        let latest = self.catalog.latest();
+        let is_outdated = |old: &TableRef| latest.table(old.id).is_some_and(|new| new.version > old.version);
+        if planned.is_some_and(is_outdated) {
+            Err(outdated_plan())
+        } else {
+            error.cloned().map_or(Ok(()), Err)
+        }
+    }
+
     /// `true` if a job is changing the table.
     pub(crate) async fn has_job(&self, table: TableId) -> Result<bool> {
         let obstacle = self.obstacle(&altering(&[table]), &self.catalog.latest(), None).await?;

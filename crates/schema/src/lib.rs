@@ -363,6 +363,9 @@ impl DdlServices {
         Box::pin(async move {
             let mut outcome = DdlOutcome::default();
             self.wait_for(ddl).await?;
+            if let Ddl::Doubtful { table, error } = ddl {
+                return self.end_doubt(Some(table), error.as_ref()).map(|()| outcome);
+            }
             let before = self.catalog.latest();
             if Box::pin(self.change_small_table(ddl, planned)).await? {
                 self.await_rows_carried_over(ddl, &before).await?;

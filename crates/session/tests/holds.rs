@@ -85,6 +85,8 @@ async fn a_name_is_not_reported_as_taken_while_its_job_may_fail() {
         "alter table t add constraint own check (a > 0)",
         "alter table t add constraint own foreign key (b) references p",
         "alter table t add constraint own unique (a)",
+        "alter table t add column own int default 1 check (own > a - 200)",
+        "alter table t add column if not exists own int unique",
         "create index own on t (a)",
         "create unique index if not exists own on t (a)",
     ] {

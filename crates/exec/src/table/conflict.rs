@@ -2,9 +2,9 @@
 
 use meridian_catalog::TableDesc;
 use meridian_datum::{Result, SqlError, SqlState};
-use meridian_plan::unfinished::{IS_UNFINISHED, unfinished};
 
 const IS_REWRITTEN: &str = "is being rewritten by a schema change";
+const IS_UNFINISHED: &str = "has a constraint that a schema change is still validating";
 const IS_HELD: &str = "is held by a job";
 
 /// Fails with 40001 if this version of the descriptor carries [`meridian_catalog::REWRITE_LOCK`].
@@ -20,6 +20,12 @@ pub fn check_writable(table: &TableDesc) -> Result<()> {
 #[cold]
 pub fn unfinished_change(table: &TableDesc) -> SqlError {
     unfinished(&table.name)
+}
+
+#[cold]
+pub(super) fn unfinished(table: &str) -> SqlError {
+    SqlError::conflict(format!("relation \"{table}\" {IS_UNFINISHED}"))
+        .with_hint("The statement might succeed if retried.")
 }
 
 /// The conflict of a schema change with a job that relies on the object.

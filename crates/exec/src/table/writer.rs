@@ -329,9 +329,7 @@ impl IndexWriter {
         let key = key.finish();
         match &self.unfinished_in {
             // The store would refuse the key, and with it the writer's row.
-            Some(table) if key.as_bytes().len() > KEY_BYTES_MAX => {
-                Err(meridian_plan::unfinished::unfinished(table))
-            }
+            Some(table) if key.as_bytes().len() > KEY_BYTES_MAX => Err(super::conflict::unfinished(table)),
             _ => Ok(key),
         }
     }

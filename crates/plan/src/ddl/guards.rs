@@ -94,6 +94,7 @@ impl Locked<'_> {
             | Ddl::CreateObject(_)
             | Ddl::AlterSequence { .. }
             | Ddl::RenameIndex { .. }
+            | Ddl::Doubtful { .. }
             | Ddl::Nothing => {}
         }
     }

@@ -256,6 +256,14 @@ pub enum Ddl {
     Several(Vec<Ddl>),
     /// A statement that would have changed something, had it existed or not existed (`IF EXISTS`).
     Nothing,
+    /// A statement that has found its name taken, on a table that a job may be changing. It waits for that job, and is
+    /// then planned again.
+    Doubtful {
+        /// The table.
+        table: TableRef,
+        /// Its outcome if there is no such job. Without an error it does nothing.
+        error: Option<meridian_datum::SqlError>,
+    },
 }
 
 impl Ddl {
@@ -269,9 +277,10 @@ impl Ddl {
     pub fn is_temporary(&self) -> bool {
         match self {
             Ddl::CreateTable(table) | Ddl::CreateTableAs { table, .. } => table.schema == SchemaId::TEMPORARY,
-            Ddl::CreateIndex { table, .. } | Ddl::RenameIndex { table, .. } | Ddl::Refresh { table, .. } => {
-                table.id.is_temporary()
-            }
+            Ddl::CreateIndex { table, .. }
+            | Ddl::RenameIndex { table, .. }
+            | Ddl::Refresh { table, .. }
+            | Ddl::Doubtful { table, .. } => table.id.is_temporary(),
             Ddl::AlterTable { table, actions } => {
                 let drops_one = |action: &AlterAction| matches!(action, AlterAction::DropUsers(users) if users.has_temporary());
                 table.id.is_temporary() || actions.iter().any(drops_one)
@@ -309,7 +318,10 @@ impl Ddl {
     /// The tables whose descriptors the change starts from. No job may be changing them when it is drafted.
     pub fn altered_tables(&self) -> Vec<TableId> {
         match self {
-            Ddl::CreateIndex { table, .. } | Ddl::Refresh { table, .. } | Ddl::AlterTable { table, .. } => {
+            Ddl::CreateIndex { table, .. }
+            | Ddl::Refresh { table, .. }
+            | Ddl::AlterTable { table, .. }
+            | Ddl::Doubtful { table, .. } => {
                 vec![table.id]
             }
             Ddl::DropIndex { indexes } => indexes.iter().map(|(table, _)| table.id).collect(),

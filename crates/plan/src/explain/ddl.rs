@@ -18,6 +18,7 @@ impl Explainer<'_> {
     pub(super) fn ddl(&mut self, ddl: &Ddl) {
         match ddl {
             Ddl::Nothing => self.title("Nothing to do"),
+            Ddl::Doubtful { table, .. } => self.title(&format!("Wait for the change of {}", table.name)),
             Ddl::Several(changes) => changes.iter().for_each(|change| self.ddl(change)),
             Ddl::CreateDatabase { name, .. } => self.metadata(&format!("Create Database {name}")),
             Ddl::RenameDatabase { name, .. } => self.metadata(&format!("Rename Database to {name}")),

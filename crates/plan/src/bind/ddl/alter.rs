@@ -46,9 +46,15 @@ impl DdlBinder<'_> {
             return self.alter_command(name, false, &AlterSyntax::SetParameters(reset));
         }
         a.actions.iter().try_for_each(|op| super::typed_table::refuse_own_columns(&table, op))?;
-        let ddl = self
-            .alter_with_tables_below(table.clone(), &fold_validations(&a.actions), a.table.only)
-            .map_err(|error| crate::unfinished::doubt_duplicate(&table, error))?;
+        // A column is hidden while its job runs.
+        let adds_hidden = a.actions.iter().any(|op| match op {
+            TableAction::AddColumn { column, .. } => {
+                table.columns.iter().any(|own| own.hidden && own.name == name_of(&column.name))
+            }
+            _ => false,
+        });
+        let bound = self.alter_with_tables_below(table.clone(), &fold_validations(&a.actions), a.table.only);
+        let ddl = super::doubtful::doubt(table, adds_hidden, bound)?;
         let cascade = a.actions.iter().any(|op| matches!(op, TableAction::DropColumn { cascade: true, .. }));
         self.with_sequence_users(ddl, cascade).and_then(|ddl| self.with_dropped_parts(ddl))
     }

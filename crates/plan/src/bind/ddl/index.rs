@@ -24,7 +24,11 @@ impl DdlBinder<'_> {
         if table.partitioning.is_some() {
             return self.create_partitioned_index(c, table);
         }
-        self.index_on(c, &table)
+        let is_being_built = table.indexes.iter().any(|own| {
+            Some(&own.name) == c.name.as_ref() && own.state != meridian_catalog::IndexState::Public
+        });
+        let bound = self.index_on(c, &table);
+        super::doubtful::doubt(table, is_being_built, bound)
     }
 
     /// Binds CREATE INDEX for one table, without its partitions.
@@ -76,7 +80,6 @@ impl DdlBinder<'_> {
             }
         };
         if self.ctx.snapshot.relation_in(table.schema, &name).is_some() {
-            crate::unfinished::await_index(table, &name)?;
             return self.already_exists(&name, c.if_not_exists);
         }
         let predicate = c.predicate.as_ref().map(|e| self.index_predicate(e, &d)).transpose()?;

@@ -29,6 +29,7 @@ mod constraint;
 mod database;
 mod defined;
 mod domain;
+mod doubtful;
 mod drop;
 mod event_trigger;
 mod exclusion;

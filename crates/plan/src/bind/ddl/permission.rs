@@ -328,6 +328,7 @@ impl DdlBinder<'_> {
                 })
             }
             Ddl::Nothing
+            | Ddl::Doubtful { .. }
             | Ddl::CreateDatabase { .. }
             | Ddl::Drop(_)
             | Ddl::DropOwned { .. }
