@@ -323,7 +323,9 @@ impl ClusterAdmin {
         }
         match errand.departure {
             Departure::To(to) => {
-                if let Ending::Refused(reason) = self.relocate(group, node, to).await? {
+                if let Ending::Refused(reason) | Ending::Undone(reason) =
+                    self.relocate(group, node, to).await?
+                {
                     tracing::info!(
                         group,
                         reason,

@@ -54,6 +54,8 @@ pub(crate) enum Ending {
     Moved,
     /// The members do not allow it, for this reason.
     Refused(String),
+    /// It was rolled back for this reason, and may succeed later.
+    Undone(String),
 }
 
 impl Plan {
@@ -128,6 +130,7 @@ impl Ending {
         match self {
             Ending::Moved => Ok(()),
             Ending::Refused(reason) => reject(reason),
+            Ending::Undone(reason) => refuse(reason),
         }
     }
 }
@@ -184,7 +187,7 @@ impl ClusterAdmin {
                 return Ok(Ending::Moved);
             }
             let reason = undone.unwrap_or_else(|| "its members were changed meanwhile".to_owned());
-            return Ok(Ending::Refused(format!("group {group} keeps its replica on node {from}: {reason}")));
+            return Ok(Ending::Undone(format!("group {group} keeps its replica on node {from}: {reason}")));
         }
     }
 
