@@ -626,6 +626,11 @@ impl Replica {
         if answer.is_ok() && matches!(phase, Some(Phase::Active | Phase::Voted { .. })) {
             self.drop_txn(txn, cx);
         }
+        // A read that waits for a split has not registered its transaction, and would lock if the split failed.
+        let is_own = |work: &Work| matches!(work, Work::Read { .. }) && work.txn().id == txn;
+        for (read, ..) in self.leader_mut().retry.extract_if(.., |(_, work, _)| is_own(work)) {
+            cx.abort(read, AbortReason::LocksLost);
+        }
         cx.reply(id, answer);
     }
 

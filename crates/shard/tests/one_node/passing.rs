@@ -77,6 +77,16 @@ fn a_split_that_waits_for_a_vote_gives_no_newcomer_a_lock_in_the_right_half() {
 }
 
 #[test]
+fn a_rollback_ends_a_read_that_waits_for_a_split() {
+    let mut shard = Shard::new();
+    shard.prepare(blind(10), vec![put("a", "1")]).unwrap();
+    shard.ask(split_for_load());
+    let read = shard.lock(blind(20), LockMode::Exclusive, get("x"));
+    assert_eq!(shard.call(Request::Rollback { id: txn(20) }), Ok(Response::Done));
+    assert_eq!(shard.answer(read), Err(aborted(AbortReason::LocksLost)));
+}
+
+#[test]
 fn a_split_for_load_yields_to_locks_that_cannot_move() {
     let mut shard = Shard::new();
     let lock = Span::new(key("x"), Some(key("z")));
