@@ -67,12 +67,13 @@ def turn(size: Size, cluster: Meridian, script: Path) -> tuple[float, float, int
                    # Two that start in the same microsecond would otherwise draw the same keys.
                    "--random-seed=rand",
                    f"-c{1 if size.small_warehouses else CLIENTS_A_NODE}", "--log", f"--log-prefix={logs}/orders"]
-        clients = [subprocess.Popen([*command, url], stdout=subprocess.DEVNULL) for url in cluster.urls]
-        codes = [client.wait() for client in clients]
+        clients = [subprocess.Popen([*command, url], stdout=subprocess.DEVNULL, stderr=subprocess.PIPE, text=True)
+                   for url in cluster.urls]
+        errors = "".join(client.communicate()[1] for client in clients)
         orders = [line.split() for log in Path(logs).iterdir() for line in log.read_text().splitlines()]
     # A line has the order's microseconds, or the word for its failure, and ends with its retries.
-    if any(codes) or not all(order[2].isdigit() for order in orders):
-        raise RuntimeError("an order has failed")
+    if any(client.returncode for client in clients) or not all(order[2].isdigit() for order in orders):
+        raise RuntimeError(f"an order has failed:\n{errors}")
     longest = max(int(order[2]) for order in orders) / 1e6
     return len(orders) / seconds, longest, sum(order[-1] != "0" for order in orders)
 
