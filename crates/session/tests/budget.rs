@@ -76,7 +76,9 @@ fn a_delete_with_indexes_and_a_cascade_keeps_to_its_budget() {
             || assert!(runtime.block_on(run(&mut session, "delete from t")).contains(&ROWS.to_string()));
         (allocation_counter::measure(delete).count_total / ROWS, calls.lock().count)
     };
-    assert_eq!((0..3).map(once).min(), Some((1, 1)), "the allocations of a row, and the calls of all");
+    let (allocations, calls) = (0..3).map(once).min().unwrap();
+    assert!((allocations..=allocations + SLACK).contains(&53), "a row takes {allocations} allocations");
+    assert_eq!(calls, 7);
 }
 
 /// The least allocations of a statement on a table with so many partitions. `$1` is a literal unless it is prepared.

@@ -91,8 +91,15 @@ async fn a_name_is_not_reported_as_taken_while_its_job_may_fail() {
         "create unique index if not exists own on t (a)",
     ] {
         let (world, mut session) = furnished(World::new().await).await;
-        let in_block = format!("begin; insert into other values (1); {change}; commit");
-        check_holds(&world, change, &[change, &in_block], &[]).await;
+        let first = beside(&world, change, async |other| {
+            let in_block = format!("begin; insert into other values (1); {change}; commit");
+            for (second, expected) in [(change, "ERROR 55P03"), (&in_block, "ERROR 55006")] {
+                let told = run_block(other, second).await;
+                assert!(told.contains(expected), "{second}: {told}");
+            }
+            run(other, "rollback").await;
+        });
+        assert!(!first.await.contains("ERROR"), "{change}");
         let told = run_block(&mut session, change).await;
         assert!(told.contains("already exists"), "{change}: {told}");
     }
