@@ -96,7 +96,7 @@ pub enum KvError {
     /// An operator's command does not fit the shard's replicas, and would not on a retry: 55000.
     #[error("{reason}")]
     Refused {
-        /// What does not fit.
+        /// The message for the operator.
         reason: String,
     },
     /// A bad block has taken keys, and no replica that answers has a sound copy: XX001.
