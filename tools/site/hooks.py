@@ -3,7 +3,6 @@
 import logging
 import os
 import re
-import tomllib
 from pathlib import Path
 
 from mkdocs.config.defaults import MkDocsConfig
@@ -12,7 +11,8 @@ from mkdocs.structure.pages import Page
 
 ROOT = Path(__file__).resolve().parents[2]
 DOCS = ROOT / "docs"
-REPOSITORY = tomllib.loads((ROOT / "Cargo.toml").read_text())["workspace"]["package"]["repository"]
+# Where the site's links to source files lead. Without it, they are plain text.
+SOURCE_URL = os.environ.get("SOURCE_URL", "").rstrip("/")
 # The pages at the repository's root, with their paths in the site.
 TOP_PAGES = {page: f"project/{page.name.lower()}" for page in ROOT.glob("*.md")}
 SOURCES = {uri: page for page, uri in TOP_PAGES.items()}
@@ -47,14 +47,15 @@ def on_page_markdown(markdown: str, page: Page, **_: object) -> str:
     page.meta["search"] = {"boost": boost, "exclude": uri.startswith("decisions/")}
 
     def relink(link: re.Match[str]) -> str:
-        target = (source.parent / link[0]).resolve()
+        text, path, anchor = link.groups("")
+        target = (source.parent / path).resolve()
         if target in TOP_PAGES or target.is_relative_to(DOCS):
-            return os.path.relpath(DOCS / site_path(target), (DOCS / uri).parent)
+            return f"[{text}]({os.path.relpath(DOCS / site_path(target), (DOCS / uri).parent)}{anchor})"
         if not target.exists():
-            log.warning("%s links to %s, which does not exist", source.relative_to(ROOT), link[0])
-        return f"{REPOSITORY}/blob/main/{os.path.relpath(target, ROOT)}"
+            log.warning("%s links to %s, which does not exist", source.relative_to(ROOT), path)
+        return f"[{text}]({SOURCE_URL}/{os.path.relpath(target, ROOT)}{anchor})" if SOURCE_URL else text
 
-    return re.sub(r"(?<=\]\()[\w./-]+(?=[)#])", relink, markdown)
+    return re.sub(r"\[((?:[^][]|\[[^][]*\])*)\]\(([\w./-]+)(#[^)]*)?\)", relink, markdown)
 
 
 def on_page_content(html: str, **_: object) -> str:
