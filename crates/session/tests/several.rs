@@ -4,7 +4,6 @@ use std::pin::pin;
 use std::sync::Arc;
 
 use async_trait::async_trait;
-use futures::poll;
 use meridian_datum::{Batch, EvalContext, SqlError};
 use meridian_kv_api::{KvError, RetryReason};
 use tokio::sync::{Notify, Semaphore};
@@ -171,16 +170,17 @@ async fn reads_before_a_write_that_were_sent_hold_or_are_a_conflict() {
 async fn reads_alone_have_one_snapshot_and_no_locks() {
     let (_world, mut a, mut b) = world().await;
     let (mut sink, permits) = Gate::new();
+    let reached = sink.reached.clone();
     {
         let select = "select b from t where b in (1, 2, 3, 7) and a < 3 order by b";
         let mut message = Box::pin(async {
             let sql = format!("{select}; set application_name = 'x'; {select}; {select}");
             a.simple_query(&sql, &mut sink).await
         });
-        assert!(poll!(&mut message).is_pending(), "the rows of the first one are being sent");
+        until_sending(&mut message, &reached).await;
         assert_eq!(run(&mut b, "update t set b = 7 where a = 1").await, "UPDATE 1\n", "nobody has locks");
         permits.add_permits(1);
-        assert!(poll!(&mut message).is_pending(), "the rows of the second one are being sent");
+        until_sending(&mut message, &reached).await;
         assert_eq!(run(&mut b, "delete from t").await, "DELETE 10\n");
         permits.add_permits(2);
         message.await.unwrap();
@@ -197,6 +197,8 @@ async fn reads_alone_have_one_snapshot_and_no_locks() {
 async fn nobody_waits_for_the_reads_of_a_message() {
     let (_world, mut a, mut b) = world().await;
     run(&mut a, "prepare q as delete from t where a = 99").await;
+    // The gate stays closed during the write, so any wait for a lock ends in an error.
+    run(&mut b, "set lock_timeout = '5s'").await;
     for rest in [
         "update t set b = 1 where a = 99",
         "with d as (delete from t where a = 99 returning a) select * from d",
@@ -209,10 +211,10 @@ async fn nobody_waits_for_the_reads_of_a_message() {
     ] {
         let message = format!("select b from t order by b; {rest}");
         let (mut sink, permits) = Gate::new();
+        let reached = sink.reached.clone();
         let mut running = Box::pin(a.simple_query(&message, &mut sink));
-        assert!(poll!(&mut running).is_pending(), "the rows of the first one are being sent");
-        let mut write = pin!(run(&mut b, "update t set b = b + 1 where a = 1"));
-        assert!(poll!(&mut write).is_ready(), "{message}");
+        until_sending(&mut running, &reached).await;
+        assert_eq!(run(&mut b, "update t set b = b + 1 where a = 1").await, "UPDATE 1\n", "{message}");
         permits.add_permits(99);
         running.await.unwrap();
     }
