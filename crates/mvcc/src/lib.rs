@@ -39,6 +39,7 @@ mod rows;
 mod scan;
 mod sections;
 mod shift;
+mod splice;
 mod vacuum;
 
 pub use changes::has_changed;

@@ -1,4 +1,4 @@
-//! Renews a cached page that has marks: copies its unmarked rows, and reads only the marked slots from the engine.
+//! Renews a cached page that has marks: reads only the marked slots from the engine, and splices them in.
 //!
 //! ```text
 //!   begin a filling -> check that the page is cached -> read its marks -> read those slots -> keep the new page
@@ -11,10 +11,11 @@ use std::sync::Arc;
 
 use meridian_keys::version;
 use meridian_storage::{KeptPage, PageCache, Reader, Since, StorageError};
-use meridian_types::{HeldBytes, Key, KeyValues, Span, limits};
+use meridian_types::{Key, KeyValues, Span, limits};
 
 use crate::planted::{self, Planted};
 use crate::scan::{ScanOptions, Scanner};
+use crate::splice::{Replacement, Spliced};
 
 /// Inserts may grow a page to so many times the limits of a scan. Then it is read anew, which divides it.
 const GROWTH_MAX: usize = 2;
@@ -45,12 +46,13 @@ pub(crate) fn repair(
     let renewed = changes.map(|changes| renew(reader, &old, &changes, read)).transpose()?.flatten();
     planted::pause();
 
-    let (versions, span) = (old.versions.clone(), old.span.clone());
-    // The old page goes first, so that its memory serves the new one.
+    let (versions, span, rows) = (old.versions.clone(), old.span.clone(), old.rows.clone());
+    // The old page goes first, so that the new one can take over its memory.
     pages.discard(&old);
     drop(old);
-    let Some(Renewed { rows, since, newer }) = renewed else { return Ok(None) };
-    let held = if rows.ends.is_empty() { None } else { filling.room(rows.keys.len() + rows.values.len()) };
+    let Some(Renewed { replacements, since, newer }) = renewed else { return Ok(None) };
+    let rows = Spliced::of(rows, &replacements);
+    let held = if rows.is_empty() { None } else { filling.room(rows.bytes()) };
     let has_room = held.is_some();
     let rows = rows.finish(held);
     if has_room {
@@ -63,9 +65,9 @@ pub(crate) fn repair(
     Ok(Some((span, rows)))
 }
 
-/// The contents of a repaired page.
+/// What a repaired page has in place of the old one's marked slots.
 struct Renewed {
-    rows: Joined,
+    replacements: Vec<Replacement>,
     since: Since,
     /// The rows with versions that the read did not see.
     newer: Vec<Key>,
@@ -81,8 +83,8 @@ fn renew(
     // This cursor is younger than the filling, unlike the one that the request shares.
     let mut scanner = Scanner::new(reader, Some(&old.span));
     let (limit_rows, limit_bytes) = (limits::SCAN_PAGE_ROWS, limits::SCAN_PAGE_BYTES);
-    let (mut parts, mut newer, mut since) = (Vec::new(), Vec::new(), old.since);
-    let (mut copied, mut rows, mut bytes) = (0, old.rows.len(), old.rows.bytes());
+    let (mut replacements, mut newer, mut since) = (Vec::new(), Vec::new(), old.since);
+    let (mut rows, mut bytes) = (old.rows.len(), old.rows.bytes());
     for (replaced, span) in changes.iter().filter(|(_, span)| !span.is_empty()) {
         let options =
             ScanOptions { span, at: read.at, reverse: false, limit_rows, limit_bytes, marks: read.marks };
@@ -98,39 +100,7 @@ fn renew(
             since = Since { written: since.written.max(own.written), shown: since.shown.max(own.shown) };
         }
         newer.extend(unseen);
-        parts.extend([old.rows.slice(copied..replaced.start), found.rows]);
-        copied = replaced.end;
+        replacements.push(Replacement { old: replaced.clone(), new: found.rows });
     }
-    parts.push(old.rows.slice(copied..old.rows.len()));
-    Ok(Some(Renewed { rows: Joined::of(&parts), since, newer }))
-}
-
-/// A copy of the rows of several parts.
-struct Joined {
-    keys: Vec<u8>,
-    values: Vec<u8>,
-    ends: Vec<(usize, usize)>,
-}
-
-impl Joined {
-    fn of(parts: &[KeyValues]) -> Joined {
-        let key_bytes: usize = parts.iter().flat_map(|part| part.iter()).map(|(key, _)| key.len()).sum();
-        let bytes: usize = parts.iter().map(KeyValues::bytes).sum();
-        let (mut keys, mut values) = (Vec::with_capacity(key_bytes), Vec::with_capacity(bytes - key_bytes));
-        let mut ends = Vec::with_capacity(parts.iter().map(KeyValues::len).sum());
-        for (key, value) in parts.iter().flat_map(|part| part.iter()) {
-            keys.extend_from_slice(key);
-            values.extend_from_slice(value);
-            ends.push((keys.len(), values.len()));
-        }
-        Joined { keys, values, ends }
-    }
-
-    /// `held` accounts for the rows if they go into the cache.
-    fn finish(self, held: Option<HeldBytes>) -> KeyValues {
-        match held {
-            Some(held) => KeyValues::kept((self.keys, self.values), self.ends, held),
-            None => KeyValues::new(self.keys, self.values, self.ends),
-        }
-    }
+    Ok(Some(Renewed { replacements, since, newer }))
 }
