@@ -5,7 +5,7 @@
 use std::ops::Range;
 use std::sync::Arc;
 
-use bytes::Bytes;
+use bytes::{Bytes, BytesMut};
 use meridian_keys::version;
 use meridian_storage::{Filling, KeptPage, PageCache, Reader, StorageError};
 use meridian_types::{FamilyMember, Key, KeyValues, Span, Timestamp, limits};
@@ -47,6 +47,33 @@ pub struct KeptRows<'a> {
     /// The page used last. The keys of one request are usually close together.
     last: Option<Arc<KeptPage>>,
     row: Vec<u8>,
+    copies: Copies,
+}
+
+/// Copies of values, so that the caller does not keep whole pages alive. Those of a long request share chunks.
+#[derive(Default)]
+struct Copies {
+    chunk: BytesMut,
+    /// The bytes copied so far, which is also the size of the next chunk.
+    bytes: usize,
+}
+
+impl Copies {
+    const CHUNK_BYTES_MAX: usize = 8 << 10;
+
+    fn of(&mut self, value: &[u8]) -> Bytes {
+        let chunk_bytes = self.bytes.min(Self::CHUNK_BYTES_MAX);
+        self.bytes += value.len();
+        if value.len() > self.chunk.capacity() {
+            // A chunk takes two allocations, so it must have room for several values.
+            if chunk_bytes < 4 * value.len() {
+                return Bytes::copy_from_slice(value);
+            }
+            self.chunk = BytesMut::with_capacity(chunk_bytes);
+        }
+        self.chunk.extend_from_slice(value);
+        self.chunk.split().freeze()
+    }
 }
 
 impl<'a> KeptRows<'a> {
@@ -67,6 +94,7 @@ impl<'a> KeptRows<'a> {
             shares_cursor: hull.is_some(),
             last: None,
             row: Vec::new(),
+            copies: Copies::default(),
         })
     }
 
@@ -94,11 +122,9 @@ impl<'a> KeptRows<'a> {
 
     /// `None` if no cached page knows the key; `Some(None)` if the row does not exist.
     pub fn get(&mut self, key: &[u8]) -> Option<Option<Bytes>> {
-        let view = self.view;
-        let value =
-            self.page_of(page_owner(FamilyMember::of(key)), key).filter(|page| view.sees(page))?.get(key)?;
-        // Copy the value, so that the caller does not keep the whole page alive.
-        Some(value.map(Bytes::copy_from_slice))
+        self.page_of(page_owner(FamilyMember::of(key)), key)?;
+        let value = self.last.as_ref().filter(|page| self.view.sees(page))?.get(key)?;
+        Some(value.map(|value| self.copies.of(value)))
     }
 
     /// Like [`Scanner::scan`], but the page may be shorter. Returns the rows and the rest of the span.

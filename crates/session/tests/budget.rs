@@ -81,6 +81,27 @@ fn a_delete_with_indexes_and_a_cascade_keeps_to_its_budget() {
     assert_eq!(calls, 7);
 }
 
+#[test]
+fn a_fetch_by_an_index_keeps_to_its_budget() {
+    const ROWS: u64 = 500;
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
+    let mut session = runtime.block_on(async { World::new().await.session().await });
+    let objects = format!(
+        "create table t (k int primary key, owner int, v int); create index on t (owner);
+         insert into t select k, k % 40, 1 from generate_series(1, 40 * {ROWS}) k"
+    );
+    runtime.block_on(run(&mut session, &objects));
+    runtime.block_on(run(&mut session, "analyze t; set result_cache = off"));
+    let sql = "select sum(v) from t where owner = 7";
+    assert!(runtime.block_on(run(&mut session, &format!("explain {sql}"))).contains("Index Join"));
+    let once = |_| {
+        let fetch = || assert!(runtime.block_on(run(&mut session, sql)).contains(&ROWS.to_string()));
+        allocation_counter::measure(fetch).count_total
+    };
+    let allocations = (0..5).map(once).min().unwrap();
+    assert!(allocations < ROWS, "{ROWS} rows take {allocations} allocations");
+}
+
 /// The least allocations of a statement on a table with so many partitions. `$1` is a literal unless it is prepared.
 fn allocations_among(partitions: usize, statements: &[(&str, bool)]) -> Vec<u64> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();

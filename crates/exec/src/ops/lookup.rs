@@ -140,8 +140,7 @@ impl IndexJoinOp<'_> {
                 return Ok(Some((out, Vec::new())));
             }
             let columns: Vec<&Column> = self.plan.key.iter().map(|&c| batch.column(c)).collect();
-            let keys = (0..batch.len()).map(|row| self.writer.key_of_row(&columns, row));
-            let keys: Vec<Key> = keys.collect::<Result<_>>()?;
+            let keys = self.writer.keys_of_rows(&columns, 0..batch.len())?;
             self.ctx.stmt.read_nearby(&self.plan.table, IndexId::PRIMARY);
             let values = self.points.read(self.ctx.stmt, &keys, locking).await?;
             let mut out = self.reader.batch(keys.len());
@@ -368,8 +367,7 @@ impl Inner {
                 wanted.iter().map(|row| columns.iter().map(|column| column.get(*row)).collect()).collect();
             ends = Box::pin(self.search_regions(stmt, values, (is_point, locking), &mut entries)).await?;
         } else {
-            let keys =
-                wanted.iter().map(|row| self.keys.key_of_row(columns, *row)).collect::<Result<Vec<Key>>>()?;
+            let keys = self.keys.keys_of_rows(columns, wanted.iter().copied())?;
             if is_point {
                 let values = self.points.read(stmt, &keys, locking).await?;
                 for (key, value) in keys.iter().zip(values) {
@@ -394,8 +392,7 @@ impl Inner {
     ) -> Result<(Batch, Vec<Range<u32>>)> {
         let Some((writer, reader)) = &self.primary else { return Ok((entries, ranges(&ends))) };
         let columns = columns_of(&entries);
-        let keys = (0..entries.len()).map(|row| writer.key_of_row(&columns, row));
-        let keys: Vec<Key> = keys.collect::<Result<_>>()?;
+        let keys = writer.keys_of_rows(&columns, 0..entries.len())?;
         let values = self.points.read(stmt, &keys, locking).await?;
         let (mut rows, mut from) = (reader.batch(keys.len()), 0);
         for end in &mut ends {
@@ -511,9 +508,8 @@ impl<'a> LookupJoinOp<'a> {
         let (stmt, plan) = (self.ctx.stmt, self.plan);
         stmt.note_lookups(&plan.table, plan.index, keys.len(), 0);
         if plan.stops_at_match() {
-            let span =
-                |row: &usize| Ok(self.inner.keys.span_of(&self.inner.keys.key_of_row(&columns, *row)?));
-            let spans: Vec<Span> = keys.iter().map(span).collect::<Result<_>>()?;
+            let prefixes = self.inner.keys.keys_of_rows(&columns, keys.iter().copied())?;
+            let spans = prefixes.iter().map(|prefix| self.inner.keys.span_of(prefix)).collect();
             let matched = Box::pin(self.probe(&left, &of_row, spans)).await?;
             let matches = matched.into_iter().map(|is_matched| 0..u32::from(is_matched)).collect();
             return Ok(Found { left, right: Batch::default(), matches, next: 0 });

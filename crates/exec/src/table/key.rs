@@ -361,16 +361,26 @@ impl Prefix {
         columns: impl ExactSizeIterator<Item = (&'d Datum, Direction)> + Clone,
     ) -> Result<Key> {
         let mut key = self.start();
+        self.push_columns(&mut key, columns)?;
+        Ok(key.finish())
+    }
+
+    /// Appends to [`Prefix::start`] the rest of a [`Prefix::bare_key`].
+    pub(super) fn push_columns<'d>(
+        &self,
+        key: &mut KeyBuilder,
+        columns: impl ExactSizeIterator<Item = (&'d Datum, Direction)> + Clone,
+    ) -> Result<()> {
         if self.buckets > 0 {
             let bucket = self.bucket_of(columns.clone())?;
             let bucket = bucket.ok_or_else(|| SqlError::unsupported("a part of a key that is USING HASH"))?;
-            self.push_bucket(&mut key, bucket);
+            self.push_bucket(key, bucket);
         }
         for (position, (value, direction)) in columns.enumerate() {
-            self.before_column(&mut key, position);
-            self.push(&mut key, position, value, direction);
+            self.before_column(key, position);
+            self.push(key, position, value, direction);
         }
-        Ok(key.finish())
+        Ok(())
     }
 
     /// Over how many buckets the keys are spread; 0 for none.

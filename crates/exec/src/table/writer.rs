@@ -1,5 +1,6 @@
 //! Encodes rows as keys and values.
 
+mod batch_keys;
 mod large;
 mod regional;
 
@@ -14,7 +15,7 @@ use meridian_catalog::{
 use meridian_datum::inverted::{Class, Tokens};
 use meridian_datum::plain::near::Lists;
 use meridian_datum::row::update_mark::Mark;
-use meridian_datum::{Column, Datum, Result, SqlError, encode_row_with_nulls};
+use meridian_datum::{Datum, Result, SqlError, encode_row_with_nulls};
 use meridian_keys::KeyBuilder;
 use meridian_kv_api::KvWrite;
 use meridian_types::limits::KEY_BYTES_MAX;
@@ -370,17 +371,20 @@ impl IndexWriter {
     /// 0A000 for a prefix of a hash-sharded key, because the bucket depends on all columns.
     pub fn bare_key(&self, values: &[Datum]) -> Result<Key> {
         self.prefix.check_collators(&self.name)?;
-        self.prefix.bare_key(values.iter().zip(&self.key).map(|(value, (_, direction))| (value, *direction)))
+        self.prefix.bare_key(self.directed(values))
+    }
+
+    /// Values in key order, each with its column's direction.
+    fn directed<'d>(
+        &self,
+        values: &'d [Datum],
+    ) -> impl ExactSizeIterator<Item = (&'d Datum, Direction)> + Clone {
+        values.iter().zip(&self.key).map(|(value, (_, direction))| (value, *direction))
     }
 
     /// The keys of the index that begin with `prefix`.
     pub fn span_of(&self, prefix: &Key) -> Span {
         self.prefix.span_of(prefix)
-    }
-
-    /// Like `key_of_values`, for one row of a batch.
-    pub(crate) fn key_of_row(&self, columns: &[&Column], row: usize) -> Result<Key> {
-        self.key_of_values(&columns.iter().map(|column| column.get(row)).collect::<SmallVec<[Datum; 4]>>())
     }
 
     /// The value of a full row's entry.
