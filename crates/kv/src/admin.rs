@@ -697,7 +697,7 @@ impl Cluster for ClusterAdmin {
 
     async fn transfer_leader(&self, group: u64, node: NodeId) -> Result<(), KvError> {
         if self.named_shard(group, None).await?.voters().all(|voter| voter != node) {
-            return crate::membership::reject(format!("group {group} has no voter on node {node}"));
+            return crate::membership::refused(format!("group {group} has no voter on node {node}"));
         }
         self.transfer(group, node, Urgency::commanded()).await?;
         self.note_chosen_leader(group, node);

@@ -26,7 +26,7 @@ use tokio::time::Instant;
 use crate::admin::ClusterAdmin;
 use crate::annotations::Annotation;
 use crate::call::Tries;
-use crate::membership::{has_spare_vote, kind_of, refuse, votes};
+use crate::membership::{has_spare_vote, kind_of, unavailable, votes};
 use crate::meta::ROOT_GROUP;
 use crate::planted::Planted;
 use crate::relocation::Ending;
@@ -281,7 +281,7 @@ impl ClusterAdmin {
             } else {
                 // The node stays, and has to be able to take replicas.
                 self.note_leaving(node, Duration::ZERO).await?;
-                return refuse(format!(
+                return unavailable(format!(
                     "every live node has a replica of group {group} already: start another node first"
                 ));
             }

@@ -32,12 +32,13 @@ const PROBE_EVERY: Duration = Duration::from_secs(5);
 const SETTLING_LOOKS: u32 = 40;
 const SETTLING_PAUSE: Duration = Duration::from_millis(250);
 
-pub(crate) fn refuse<T>(detail: String) -> Result<T, KvError> {
+/// An error after which a client may try again.
+pub(crate) fn unavailable<T>(detail: String) -> Result<T, KvError> {
     Err(KvError::Unavailable { detail })
 }
 
-/// Unlike [`refuse`], this tells a client not to try again.
-pub(crate) fn reject<T>(reason: String) -> Result<T, KvError> {
+/// An error that tells a client not to try again.
+pub(crate) fn refused<T>(reason: String) -> Result<T, KvError> {
     Err(KvError::Refused { reason })
 }
 
@@ -76,7 +77,7 @@ impl HandOvers {
 impl ClusterAdmin {
     /// The shard of a group that existed a moment ago.
     pub(crate) async fn shard_of(&self, group: u64) -> Result<Shard, KvError> {
-        self.find_shard(group).await?.map_or_else(|| refuse(format!("there is no group {group}")), Ok)
+        self.find_shard(group).await?.map_or_else(|| unavailable(format!("there is no group {group}")), Ok)
     }
 
     /// The shard that an operator has named, with the node that is to get a replica of it.
@@ -84,9 +85,9 @@ impl ClusterAdmin {
         if let Some(node) = target
             && !self.member_nodes().await?.contains(&node)
         {
-            return reject(format!("there is no node {node}"));
+            return refused(format!("there is no node {node}"));
         }
-        self.find_shard(group).await?.map_or_else(|| reject(format!("there is no group {group}")), Ok)
+        self.find_shard(group).await?.map_or_else(|| refused(format!("there is no group {group}")), Ok)
     }
 
     /// The shard map is ordered by keys, so all of it is read for a group that is not known yet.
@@ -132,17 +133,19 @@ impl ClusterAdmin {
         let shard = self.named_shard(group, (change != ReplicaChange::Remove).then_some(node)).await?;
         let kind = match (change, kind_of(&shard.descriptor, node)) {
             (ReplicaChange::Add, Some(MemberKind::Voter)) => {
-                return reject(format!("group {group} has a voter on node {node} already"));
+                return refused(format!("group {group} has a voter on node {node} already"));
             }
             (ReplicaChange::AddWitness, Some(kind)) if kind.holds_data() => {
                 let kind = kind.name();
-                return reject(format!("group {group} has a {kind} replica on node {node}: remove it first"));
+                return refused(format!(
+                    "group {group} has a {kind} replica on node {node}: remove it first"
+                ));
             }
             (
                 ReplicaChange::Add | ReplicaChange::Promote | ReplicaChange::Demote,
                 Some(MemberKind::Witness | MemberKind::Observer),
             ) => {
-                return reject(format!(
+                return refused(format!(
                     "group {group} has a witness on node {node}, which has no data: remove it first"
                 ));
             }
@@ -157,7 +160,7 @@ impl ClusterAdmin {
             }
             (ReplicaChange::AddWitness, Some(_)) => Some(MemberKind::Witness),
             (ReplicaChange::Promote | ReplicaChange::Demote, None) => {
-                return reject(format!("group {group} has no replica on node {node}"));
+                return refused(format!("group {group} has no replica on node {node}"));
             }
             (ReplicaChange::Add | ReplicaChange::Demote, _) => Some(MemberKind::ReadOnly),
             (ReplicaChange::Promote, Some(_)) => Some(MemberKind::Voter),
@@ -197,7 +200,7 @@ impl ClusterAdmin {
     ) -> Result<(), KvError> {
         let nodes = self.member_nodes().await?;
         if kind.is_some() && !nodes.contains(&node) {
-            return refuse(format!("there is no node {node}"));
+            return unavailable(format!("there is no node {node}"));
         }
         let mut tries = Tries::within(CATCH_UP_WITHIN);
         let mut hand_overs = HandOvers::default();
@@ -207,17 +210,17 @@ impl ClusterAdmin {
             let (voted, will_vote) =
                 (before.is_some_and(MemberKind::votes), kind.is_some_and(MemberKind::votes));
             if voted && !will_vote && votes(&shard.descriptor) <= votes_min {
-                return refuse(format!("group {group} needs its voter on node {node}"));
+                return unavailable(format!("group {group} needs its voter on node {node}"));
             }
             let gains = (before.is_none() && kind.is_some()) || (will_vote && !voted);
             if gains && self.leaving().await?.contains(&node) {
-                return refuse(format!("node {node} is being decommissioned"));
+                return unavailable(format!("node {node} is being decommissioned"));
             }
             if self.try_change(&shard, (node, kind), &mut tries, &mut hand_overs).await? {
                 // A decommission may have found the node empty since the check above.
                 if gains && before.is_none() && self.leaving().await?.contains(&node) {
                     Box::pin(self.change(group, (node, None), 0)).await?;
-                    return refuse(format!("node {node} is being decommissioned"));
+                    return unavailable(format!("node {node} is being decommissioned"));
                 }
                 return Ok(());
             }
@@ -272,7 +275,7 @@ impl ClusterAdmin {
         if self.answers(node).await == will_vote {
             return Ok(());
         }
-        refuse(format!(
+        unavailable(format!(
             "group {} would have no majority: only {live} of its {count} voters would be live",
             shard.group
         ))
@@ -329,7 +332,7 @@ impl ClusterAdmin {
                     (!core.client.is_live(voter), core.client.is_lossy(voter), is_new)
                 });
                 let (true, Some(successor), true) = (is_leader, successor, hand_overs.count < 3) else {
-                    return refuse(format!("the members of group {group} can't be changed so"));
+                    return unavailable(format!("the members of group {group} can't be changed so"));
                 };
                 let to_heir = match hand_overs.heir.filter(|heir| *heir != node) {
                     Some(heir) => Some(self.lead_for_load(group, heir).await),

@@ -22,7 +22,7 @@ use crate::annotations;
 use crate::annotations::Annotation;
 use crate::call::{Failure, Resend, Tries, unexpected};
 use crate::gateway::Gateway;
-use crate::membership::{kind_of, votes};
+use crate::membership::{kind_of, unavailable, votes};
 use crate::meta::ROOT_GROUP;
 use crate::router::Shard;
 use crate::shard_update::ShardUpdate;
@@ -33,10 +33,6 @@ const ATTEMPTS_MAX: u32 = 3;
 
 /// How often the caller looks whether the left shard has decided.
 const LOOK_EVERY: Duration = Duration::from_millis(10);
-
-fn refuse<T>(detail: String) -> Result<T, KvError> {
-    Err(KvError::Unavailable { detail })
-}
 
 impl Gateway {
     /// Has the left neighbour of a sealed shard decide, and tells the shard map and the sealed shard.
@@ -98,7 +94,7 @@ impl ClusterAdmin {
                 }
                 if attempts == ATTEMPTS_MAX {
                     let (left, right) = (left.group, right.group());
-                    return refuse(format!(
+                    return unavailable(format!(
                         "shards {left} and {right} can't be merged now: a replica lags, or a load is recent"
                     ));
                 }
@@ -122,21 +118,28 @@ impl ClusterAdmin {
 
     fn check_mergeable(&self, left: &ShardDescriptor, right: &ShardDescriptor) -> Result<(), KvError> {
         if left.group == ROOT_GROUP {
-            return refuse("the shard of the shard map takes in no other".into());
+            return unavailable("the shard of the shard map takes in no other".into());
         }
         let core = &self.gateway.core;
         for (node, _) in left.replicas.iter().filter(|(node, _)| kind_of(right, *node).is_none()) {
             if core.region_of(*node).is_some_and(|region| !core.tolerates(&right.span, &region)) {
-                return refuse(format!("node {node} lies outside the super region of shard {}", right.group));
+                return unavailable(format!(
+                    "node {node} lies outside the super region of shard {}",
+                    right.group
+                ));
             }
         }
         for shard in [left, right] {
             for (node, kind) in &shard.replicas {
                 if !kind.holds_data() {
-                    return refuse(format!("shard {} has a {}: remove it first", shard.group, kind.name()));
+                    return unavailable(format!(
+                        "shard {} has a {}: remove it first",
+                        shard.group,
+                        kind.name()
+                    ));
                 }
                 if *node != core.node && !core.client.is_live(*node) {
-                    return refuse(format!(
+                    return unavailable(format!(
                         "node {node}, which has a replica of shard {}, is away",
                         shard.group
                     ));

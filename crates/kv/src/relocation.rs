@@ -24,7 +24,7 @@ use crate::admin::ClusterAdmin;
 use crate::annotations::{self, Annotation};
 use crate::call::Tries;
 use crate::limits::MOVE_PATIENCE;
-use crate::membership::{CATCH_UP_WITHIN, HandOvers, has_spare_vote, kind_of, refuse, reject, votes};
+use crate::membership::{CATCH_UP_WITHIN, HandOvers, has_spare_vote, kind_of, refused, unavailable, votes};
 use crate::planted::Planted;
 use crate::repair::Attempts;
 
@@ -129,8 +129,8 @@ impl Ending {
     fn into_result(self) -> Result<(), KvError> {
         match self {
             Ending::Moved => Ok(()),
-            Ending::Refused(reason) => reject(reason),
-            Ending::Undone(reason) => refuse(reason),
+            Ending::Refused(reason) => refused(reason),
+            Ending::Undone(reason) => unavailable(reason),
         }
     }
 }
@@ -162,7 +162,7 @@ impl ClusterAdmin {
         heir: Option<NodeId>,
     ) -> Result<Ending, KvError> {
         if !self.member_nodes().await?.contains(&to) {
-            return refuse(format!("there is no node {to}"));
+            return unavailable(format!("there is no node {to}"));
         }
         if self.gateway.core.has(Planted::MoveUnplanned) {
             for (node, kind) in [(to, Some(Voter)), (from, None)] {

@@ -25,6 +25,7 @@ use crate::admin::{ClusterAdmin, decode_counter};
 use crate::annotations::Annotation;
 use crate::call::Tries;
 use crate::departure::destination;
+use crate::membership::unavailable;
 use crate::meta::ROOT_GROUP;
 use crate::shard_update::ShardUpdate;
 use crate::{annotations, nodes};
@@ -60,10 +61,6 @@ struct Plan {
     rescues: Vec<Rescue>,
     /// Keys that no surviving voter can serve.
     gone: Vec<Span>,
-}
-
-fn refuse<T>(detail: String) -> Result<T, KvError> {
-    Err(KvError::Unavailable { detail })
 }
 
 /// The newest descriptor of each group that still lives, in the order of keys.
@@ -127,7 +124,9 @@ fn keys(span: &Span) -> String {
 impl Plan {
     fn check_map(&self) -> Result<(), KvError> {
         if self.gone.iter().any(|span| span.start == Key::MIN) {
-            return refuse("no voter of the shard map is left: restore a backup into a new cluster".into());
+            return unavailable(
+                "no voter of the shard map is left: restore a backup into a new cluster".into(),
+            );
         }
         Ok(())
     }
@@ -178,7 +177,7 @@ impl ClusterAdmin {
                         "with --give-up, the cluster goes on without the rows that are out of reach".into(),
                     );
                 }
-                return refuse(lines.join("\n"));
+                return unavailable(lines.join("\n"));
             }
             let words = plan.words(self.latest_if_sure());
             if is_confirmed {
@@ -205,7 +204,7 @@ impl ClusterAdmin {
         let plan = plan(&self.survivors(lost).await?, lost);
         let known = self.nodes.nodes().await?;
         if let Some(node) = lost.iter().find(|node| known.iter().all(|info| info.node != **node)) {
-            return refuse(format!("there is no node {node}"));
+            return unavailable(format!("there is no node {node}"));
         }
         plan.check_map()?;
         Ok(plan)
@@ -217,9 +216,9 @@ impl ClusterAdmin {
         let mut replicas = Vec::new();
         for info in &nodes {
             match (lost.contains(&info.node), info.is_live) {
-                (true, true) => return refuse(format!("node {} is not lost: it answers", info.node)),
+                (true, true) => return unavailable(format!("node {} is not lost: it answers", info.node)),
                 (false, false) => {
-                    return refuse(format!(
+                    return unavailable(format!(
                         "node {} does not answer: start it, or name it as lost",
                         info.node
                     ));

@@ -17,7 +17,7 @@ use meridian_types::{Gate, GroupId, Key, NodeId, Span};
 
 use crate::admin::ClusterAdmin;
 use crate::call::{Failure, Resend, Tries, unexpected};
-use crate::membership::{kind_of, refuse};
+use crate::membership::{kind_of, unavailable};
 use crate::shard_update::ShardUpdate;
 use crate::snapshot::Snapshot;
 use crate::urgency::Urgency;
@@ -135,7 +135,7 @@ impl ClusterAdmin {
             let (Some(first), Some(last)) =
                 (self.outermost(&span, false).await?, self.outermost(&span, true).await?)
             else {
-                return refuse("a shard without rows is not split".into());
+                return unavailable("a shard without rows is not split".into());
             };
             // A tenant that fills its shard is split within its directory.
             let is_border = |root: &Key| *root > first || family::of(root.as_bytes()).is_none();
@@ -189,7 +189,7 @@ impl ClusterAdmin {
                 }
                 Ok(other) => return Err(unexpected("Split", &other)),
                 Err(Failure::Refused(ShardError::WouldBlock)) => {
-                    return refuse("an open transaction keeps new storage from being split off".into());
+                    return unavailable("an open transaction keeps new storage from being split off".into());
                 }
                 Err(Failure::Refused(error @ ShardError::Outdated { .. })) => {
                     core.router.learn_all(ShardUpdate::of_refusal(&error).as_slice());
@@ -258,7 +258,7 @@ impl ClusterAdmin {
                     None => self.ask_leader(key).await?,
                 };
             }
-            refuse("the members of a new shard keep changing".into())
+            unavailable("the members of a new shard keep changing".into())
         })
     }
 

@@ -8,6 +8,7 @@ use meridian_types::{NodeId, Span, Timestamp};
 
 use super::{LEAP, Replicas, keys, plan};
 use crate::admin::ClusterAdmin;
+use crate::membership::unavailable;
 
 fn is_stored(span: &Span, replicas: &Replicas) -> bool {
     replicas.iter().any(|(_, status)| status.descriptor.span.overlaps(span))
@@ -26,7 +27,7 @@ impl ClusterAdmin {
             if known.iter().all(|info| info.node != *node)
                 && !crate::nodes::gone(&self.gateway).await?.contains(node)
             {
-                return super::refuse(format!("there is no node {node}"));
+                return unavailable(format!("there is no node {node}"));
             }
         }
         let mut plan = plan(&self.survivors(lost).await?, lost);
@@ -58,7 +59,7 @@ impl ClusterAdmin {
             let mut members =
                 map.iter().filter(|shard| shard.span.overlaps(&span)).flat_map(|shard| &shard.replicas);
             if is_stored(&span, &replicas) || members.any(|(node, _)| !lost.contains(node)) {
-                return super::refuse(format!(
+                return unavailable(format!(
                     "{}: they have a member that is not lost, so no rows were given up",
                     keys(&span)
                 ));
