@@ -22,6 +22,7 @@ use meridian_types::{GroupId, Key, NodeId, Span, TxnId};
 use crate::call::{Failure, Resend, Tries};
 use crate::gateway::Gateway;
 use crate::limits::{ID_BLOCK, META_PAGE_ROWS, PAUSE_MAX, SCRUB_RATE, STATUS_ROWS};
+use crate::membership::refused;
 use crate::meta::{Wanted, decode_descriptor};
 use crate::urgency::Urgency;
 use crate::{lessees, moves};
@@ -410,11 +411,9 @@ impl ClusterAdmin {
     pub fn transfer(&self, group: u64, node: NodeId, urgency: Urgency) -> BoxFuture<'_, Result<(), KvError>> {
         Box::pin(async move {
             self.await_settled(node).await?;
-            let shard = self.shard_of(group).await?;
+            let shard = self.named_shard(group, None).await?;
             if shard.voters().all(|voter| voter != node) {
-                return Err(KvError::Unavailable {
-                    detail: format!("group {group} has no voter on node {node}"),
-                });
+                return refused(format!("group {group} has no voter on node {node}"));
             }
             // The leader stops serving until its successor takes over, or its lease ends.
             if !self.answers(node).await {
@@ -696,9 +695,6 @@ impl Cluster for ClusterAdmin {
     }
 
     async fn transfer_leader(&self, group: u64, node: NodeId) -> Result<(), KvError> {
-        if self.named_shard(group, None).await?.voters().all(|voter| voter != node) {
-            return crate::membership::refused(format!("group {group} has no voter on node {node}"));
-        }
         self.transfer(group, node, Urgency::commanded()).await?;
         self.note_chosen_leader(group, node);
         Ok(())

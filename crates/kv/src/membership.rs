@@ -15,10 +15,12 @@ use meridian_kv_api::{KvError, ReplicaChange};
 use meridian_paxos::MemberKind;
 use meridian_shard::{Request, Response, ShardDescriptor, ShardError};
 use meridian_types::{GroupId, NodeId};
+use tokio::time::Instant;
 
 use crate::admin::{ClusterAdmin, newest};
 use crate::call::{Failure, Resend, Tries, unexpected};
 use crate::limits::{MOVE_PATIENCE, PROBE_TIMEOUT};
+use crate::relocation::{AWAY_MAX, LOOK_EVERY};
 use crate::rescue::VOTERS;
 use crate::router::Shard;
 use crate::shard_update::ShardUpdate;
@@ -204,6 +206,7 @@ impl ClusterAdmin {
         }
         let mut tries = Tries::within(CATCH_UP_WITHIN);
         let mut hand_overs = HandOvers::default();
+        let mut silence = Box::pin(self.silence_of(node));
         loop {
             let shard = self.shard_of(group).await?;
             let before = kind_of(&shard.descriptor, node);
@@ -216,7 +219,15 @@ impl ClusterAdmin {
             if gains && self.leaving().await?.contains(&node) {
                 return unavailable(format!("node {node} is being decommissioned"));
             }
-            if self.try_change(&shard, (node, kind), &mut tries, &mut hand_overs).await? {
+            let is_changed = tokio::select! {
+                biased;
+                changed = self.try_change(&shard, (node, kind), &mut tries, &mut hand_overs) => changed?,
+                // A member gets its vote once it has caught up, which a dead one never does.
+                () = &mut silence, if will_vote && !voted => {
+                    return unavailable(format!("node {node} does not answer"));
+                }
+            };
+            if is_changed {
                 // A decommission may have found the node empty since the check above.
                 if gains && before.is_none() && self.leaving().await?.contains(&node) {
                     Box::pin(self.change(group, (node, None), 0)).await?;
@@ -231,6 +242,17 @@ impl ClusterAdmin {
     /// True if a node answers now. The gateway's own belief lags, and lacks the nodes that it has not talked to.
     pub(crate) async fn answers(&self, node: NodeId) -> bool {
         node == self.gateway.core.node || self.nodes.answers(node).await == Ok(true)
+    }
+
+    /// Resolves once a node has not answered for [`AWAY_MAX`].
+    async fn silence_of(&self, node: NodeId) {
+        let mut answered = Instant::now();
+        while answered.elapsed() < AWAY_MAX {
+            tokio::time::sleep(LOOK_EVERY).await;
+            if self.answers(node).await {
+                answered = Instant::now();
+            }
+        }
     }
 
     /// Waits until a restarted node votes again. A hand-over to it would leave the shard without a leader until then.
@@ -325,6 +347,12 @@ impl ClusterAdmin {
             }
             Ok(other) => return Err(unexpected("ChangeReplica", &other)),
             Err(Failure::Refused(ShardError::UnsoundChange)) => {
+                if shard.voters().all(|voter| voter == node) {
+                    return refused(format!("group {group} has its last voter on node {node}"));
+                }
+                if kind == Some(MemberKind::Witness) {
+                    return refused(format!("group {group} has too few voters for another witness"));
+                }
                 let is_leader = shard.leader() == Some(node) && kind != Some(MemberKind::Voter);
                 let others = shard.voters().filter(|voter| *voter != node);
                 let successor = others.min_by_key(|&voter| {
@@ -343,7 +371,11 @@ impl ClusterAdmin {
                     // A move for load ends no transaction, and the hand-over below would.
                     Some(Err(KvError::LockNotAvailable)) => return Err(KvError::LockNotAvailable),
                     Some(Err(_)) | None => {
-                        self.transfer(group.get(), successor, Urgency::within(MOVE_PATIENCE)).await?;
+                        match self.transfer(group.get(), successor, Urgency::within(MOVE_PATIENCE)).await {
+                            // A refusal means that the members have changed, so the caller decides anew.
+                            Ok(()) | Err(KvError::Refused { .. }) => {}
+                            Err(error) => return Err(error),
+                        }
                     }
                 }
                 hand_overs.count += 1;

@@ -88,7 +88,11 @@ impl ClusterAdmin {
                 }
                 self.check_mergeable(&left, &right.descriptor)?;
                 if left.replicas != right.descriptor.replicas {
-                    self.align(&right.descriptor, &left).await?;
+                    match self.align(&right.descriptor, &left).await {
+                        // A refusal means that the shard has changed since it was read.
+                        Ok(()) | Err(KvError::Refused { .. }) => {}
+                        Err(error) => return Err(error),
+                    }
                     tries.pause(core, "the members of two shards keep changing").await?;
                     continue;
                 }

@@ -29,10 +29,10 @@ use crate::planted::Planted;
 use crate::repair::Attempts;
 
 /// While a step waits, the plan and the new node are looked at again this often.
-const LOOK_EVERY: Duration = Duration::from_secs(2);
+pub(crate) const LOOK_EVERY: Duration = Duration::from_secs(2);
 
 /// A move is undone when its new node has not answered for so long, since other moves of the shard wait for it.
-const AWAY_MAX: Duration = Duration::from_secs(10);
+pub(crate) const AWAY_MAX: Duration = Duration::from_secs(10);
 
 /// A move that has begun.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

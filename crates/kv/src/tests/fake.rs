@@ -341,7 +341,7 @@ impl State {
         kind: Option<MemberKind>,
         generation: Option<u64>,
     ) -> Result<Response, ShardError> {
-        if kind == Some(MemberKind::Voter) && self.lagging.contains(&node) {
+        if kind.is_some_and(MemberKind::votes) && self.lagging.contains(&node) {
             return Err(ShardError::Overloaded);
         }
         let is_leader = self.leaders[&g] == node;

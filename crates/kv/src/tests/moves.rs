@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use meridian_kv_api::{Cluster, ReplicaChange};
+use meridian_kv_api::{Cluster, KvError, ReplicaChange};
 use meridian_paxos::MemberKind;
 use meridian_shard::ShardError;
 use meridian_types::{Key, Span};
@@ -11,7 +11,7 @@ use meridian_types::{Key, Span};
 use super::admin::admin_of;
 use super::fake::*;
 use crate::annotations::{self, Annotation};
-use crate::{ClusterAdmin, Placing, ROOT_GROUP, Residence};
+use crate::{ClusterAdmin, Placing, ROOT_GROUP, Residence, Urgency};
 
 /// The members of a group; one without a vote has a `+`.
 fn members(fake: &Fake, g: u64) -> String {
@@ -198,8 +198,62 @@ async fn no_change_leaves_a_shard_without_a_live_majority() {
 async fn a_refused_witness_leaves_no_member() {
     let (fake, _, _, admin) = admin_of(4).await;
     fake.answer("to Some(Witness)", Err(ShardError::UnsoundChange));
-    assert!(admin.change_replica(3, node(4), ReplicaChange::AddWitness).await.is_err());
+    let added = admin.change_replica(3, node(4), ReplicaChange::AddWitness).await;
+    assert!(matches!(added, Err(KvError::Refused { .. })), "{added:?}");
     assert_eq!(members(&fake, 3), "1 2 3");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_witness_is_waited_for_only_while_its_node_answers() {
+    let (fake, _, _, admin) = admin_of(4).await;
+    fake.state.lock().lagging.push(node(4));
+    let patience = Duration::from_secs(60);
+    let mut adding = admin.change_replica(3, node(4), ReplicaChange::AddWitness);
+    assert!(tokio::time::timeout(patience, &mut adding).await.is_err());
+    fake.state.lock().dead.insert(node(4));
+    let error = tokio::time::timeout(patience, adding).await.unwrap().unwrap_err();
+    assert!(error.to_string().contains("node 4 does not answer"), "{error}");
+    assert_eq!(members(&fake, 3), "1 2 3");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_client_is_told_not_to_retry_what_the_voters_rule_out() {
+    let (fake, _, _, admin) = admin_of(3).await;
+    for other in [1, 3] {
+        admin.change_replica(3, node(other), ReplicaChange::Remove).await.unwrap();
+    }
+    for answer in [
+        admin.change_replica(3, node(2), ReplicaChange::Remove).await,
+        admin.change_replica(3, node(2), ReplicaChange::Demote).await,
+        admin.transfer_leader(3, node(1)).await,
+        admin.transfer_leader(99, node(1)).await,
+    ] {
+        assert!(matches!(answer, Err(KvError::Refused { .. })), "{answer:?}");
+    }
+    assert_eq!(members(&fake, 3), "2");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_merge_goes_on_if_another_change_has_added_a_voter_that_it_needs() {
+    let (fake, _, _, admin) = admin_of(5).await;
+    let add_voter = async |shard, at| {
+        admin.change_replica(shard, node(at), ReplicaChange::Add).await.unwrap();
+        admin.change_replica(shard, node(at), ReplicaChange::Promote).await.unwrap();
+    };
+    add_voter(2, 4).await;
+    add_voter(2, 5).await;
+    fake.state.lock().lagging.push(node(4));
+    let overtake = async {
+        tokio::time::sleep(Duration::from_secs(1)).await;
+        add_voter(3, 5).await;
+        fake.state.lock().lagging.clear();
+    };
+    // The fake cannot merge, so this answer shows that the merge has come to its seal.
+    fake.answer("Seal", Err(ShardError::WouldBlock));
+    let border = k("h");
+    let (merged, ()) = tokio::join!(biased; admin.merge(&border, Urgency::Optional), overtake);
+    assert_eq!(merged, Err(KvError::LockNotAvailable));
+    assert_eq!(members(&fake, 3), "1 2 3 4 5");
 }
 
 #[tokio::test(start_paused = true)]
