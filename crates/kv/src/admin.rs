@@ -151,6 +151,11 @@ pub trait NodeAdmin: Send + Sync {
     /// Whether the node may be given leadership: it can bound its clock, its disk works, and it is not being drained.
     async fn may_lead(&self, node: NodeId) -> Result<bool, KvError>;
 
+    /// A node's [`NodeLoad::share`]. `None` if it reports none, or does not answer.
+    async fn load_share(&self, _node: NodeId) -> Option<u64> {
+        None
+    }
+
     /// Whether the node answers that it has just restarted, and so grants no lease yet.
     async fn is_settling(&self, _node: NodeId) -> bool {
         false

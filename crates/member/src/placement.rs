@@ -193,6 +193,10 @@ impl Placer {
     }
 }
 
+pub(crate) fn place(report: &NodeReport) -> Place {
+    Place { region: report.region.clone(), zone: report.zone.clone(), machine: report.machine.clone() }
+}
+
 fn strain(report: &NodeReport) -> Option<(NodeId, Strain)> {
     let load = report.load.as_ref()?;
     let is_overloaded = load.replicas.iter().any(|replica| replica.work.is_overloaded);
@@ -330,11 +334,6 @@ impl Placing {
         leaving: &BTreeSet<NodeId>,
         now: Timestamp,
     ) {
-        let place = |r: &NodeReport| Place {
-            region: r.region.clone(),
-            zone: r.zone.clone(),
-            machine: r.machine.clone(),
-        };
         let places: Vec<Place> = reports.iter().map(place).collect();
         let answers = reports.iter().zip(&places).map(|(r, place)| (r.node, place, r.load.is_some()));
         let states = placer.away.judge(&answers.collect::<Vec<_>>(), self.settings.lost_after(), now);

@@ -222,6 +222,11 @@ impl Heat {
         rows
     }
 
+    /// The work in a second, as the last look has shown it.
+    pub(crate) const fn micros(&self) -> u64 {
+        self.cost.micros
+    }
+
     /// True if the last look has found a load worth watching.
     pub(crate) fn is_warm(&self) -> bool {
         self.rates.0 + self.rates.1 >= BUSY

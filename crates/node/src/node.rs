@@ -436,6 +436,11 @@ impl Node {
         ReplicaStatus { bytes, work: core.work(), ..core.replica.status(now) }
     }
 
+    /// The work of all leaders here, in microseconds a second.
+    pub fn led_work(&self) -> u64 {
+        self.inner.replicas.cells().leading().into_iter().map(|cell| cell.core.lock().heat.micros()).sum()
+    }
+
     /// How many replicas rest here: as leaders (or about to), and under leaders elsewhere.
     pub fn resting_groups(&self) -> (usize, usize) {
         self.inner.replicas.resting_groups()

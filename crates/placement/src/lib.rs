@@ -42,6 +42,7 @@ mod mend;
 mod planted;
 mod policy;
 mod sets;
+mod spare;
 mod spread;
 #[cfg(any(test, feature = "planted-bugs"))]
 pub mod trial;
@@ -53,6 +54,7 @@ pub use copies::{Candidate, choose_copies};
 pub use first::Nodes;
 #[cfg(feature = "planted-bugs")]
 pub use planted::Planted;
+pub use spare::{Followed, has_spare_capacity, part_of_share, share_processors};
 pub use view::{Away, Move, NodeState, NodeView, Place, Policy, ShardView, Votes, Why};
 pub use work::{Eased, Strain};
 

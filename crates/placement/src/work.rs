@@ -17,14 +17,14 @@ use meridian_types::{Duration, GroupId, NodeId, Timestamp};
 
 use crate::cluster::Cluster;
 use crate::planted::Planted;
-use crate::sets::SET_SIZE;
+use crate::spare::share_processors;
 use crate::view::{Move, NodeState, ShardView, Why};
 
 /// Work goes only to a node whose share is so many points lower. A spread load costs more, which uses up a lesser gap.
-const GAP: u64 = 30;
+pub(crate) const GAP: u64 = 30;
 
 /// Nodes average their shares over ten seconds, so a share shows all of a change after this time.
-const SHARE_MEASURED_AFTER: Duration = Duration::from_secs(12);
+pub(crate) const SHARE_MEASURED_AFTER: Duration = Duration::from_secs(12);
 /// A split changes no share. The work of its halves is known after this time.
 const HALVES_MEASURED_AFTER: Duration = Duration::from_secs(4);
 /// Small shards leave a node without a pause, until they add up to this fraction of its work.
@@ -249,11 +249,9 @@ impl Cluster {
         })
     }
 
-    /// Three nodes on one machine only share its processors. More than three were started to be used.
     fn can_relieve(&self, giver: NodeId, other: NodeId) -> bool {
         let (Some(busy), Some(idle)) = (self.nodes.get(&giver), self.nodes.get(&other)) else { return false };
-        let is_apart =
-            self.areas.cluster().live.len() > SET_SIZE || !busy.view.place.shares_machine(&idle.view.place);
+        let is_apart = !share_processors(&busy.view.place, &idle.view.place, self.areas.cluster().live.len());
         giver != other && idle.view.state == NodeState::Live && idle.view.takes && is_apart
     }
 

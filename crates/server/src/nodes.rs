@@ -48,7 +48,7 @@ impl PeerNodes {
             takes: !status.draining && is_well(&status),
             free: status.disk.free,
             total: status.disk.total,
-            share: status.gauges.iter().find(|(name, _)| name == LOAD_GAUGE).map(|(_, share)| *share),
+            share: share_of(&status),
             replicas: status.replicas,
         })
     }
@@ -58,6 +58,10 @@ impl PeerNodes {
             .peer(node)
             .ok_or_else(|| KvError::Unavailable { detail: format!("there is no node {node}") })
     }
+}
+
+fn share_of(status: &NodeStatus) -> Option<u64> {
+    status.gauges.iter().find(|(name, _)| name == LOAD_GAUGE).map(|(_, share)| *share)
 }
 
 /// A status that comes in time, and not from another node at the same address.
@@ -202,6 +206,11 @@ impl NodeAdmin for PeerNodes {
     async fn may_lead(&self, node: NodeId) -> Result<bool, KvError> {
         let status = self.peer(node)?.node_status(NO_REPLICAS).await.map_err(unavailable)?;
         Ok(is_fit_to_lead(&status))
+    }
+
+    async fn load_share(&self, node: NodeId) -> Option<u64> {
+        let peer = self.peer(node).ok()?;
+        share_of(&answer_of(node, &peer, peer.node_status(NO_REPLICAS)).await?)
     }
 
     async fn is_settling(&self, node: NodeId) -> bool {

@@ -222,6 +222,10 @@ impl NodeAdmin for WorldAdmin {
         self.ask(node, |member| Box::pin(async move { health::is_fit_to_lead(&member.brief_status()) })).await
     }
 
+    async fn load_share(&self, node: NodeId) -> Option<u64> {
+        self.ask(node, |member| Box::pin(async move { member.node.load_share() })).await.ok()
+    }
+
     async fn is_settling(&self, node: NodeId) -> bool {
         let Some(face) = self.surroundings.faces.lock().get(&node).cloned() else { return false };
         let _entered = face.handle.enter();
