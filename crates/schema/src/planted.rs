@@ -14,6 +14,8 @@ pub enum Bug {
     FailedRestoreLeavesMembers,
     /// KEEP deletes chains that another schedule keeps for longer.
     KeepIgnoresOtherSchedules,
+    /// A table is analyzed again within a minute of its last automatic analysis.
+    AnalysisHasNoPause,
 }
 
 #[cfg(feature = "planted-bugs")]

@@ -71,6 +71,8 @@ pub enum Bug {
     VisitHasNoBound,
     /// A run of row TTL goes on deleting by a rule that has changed.
     ExpiryKeepsOldRule,
+    /// A node does not ask again for an analysis that came within a minute of the last one.
+    PostponedAnalysisIsForgotten,
 }
 
 #[cfg(any(test, feature = "planted-bugs"))]

@@ -15,6 +15,7 @@ use meridian_types::{QuickMap, ReadMostly};
 use tokio::time::Instant;
 
 use crate::node::Services;
+use crate::planted::{self, Bug};
 
 /// How often a node looks at its counts.
 const LOOK: Duration = Duration::from_secs(10);
@@ -141,6 +142,7 @@ impl Services {
                     analyzed = analyzing => analyzed,
                 };
                 match analyzed {
+                    Ok(Ok(Analysis::DueIn(_))) if planted::has(Bug::PostponedAnalysisIsForgotten) => {}
                     Ok(Ok(Analysis::DueIn(wait))) => {
                         postponed.insert(id, Instant::now() + Duration::from(wait));
                     }

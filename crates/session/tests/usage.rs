@@ -31,13 +31,13 @@ async fn reads_and_writes_are_counted_by_table_and_index() {
     assert_eq!(counted("select 1", index).await, "1 1");
 }
 
-#[tokio::test(start_paused = true)]
-async fn a_load_that_ends_within_a_minute_of_an_analysis_is_analyzed_after_that_minute() {
+/// Loads a table twice, and returns the virtual seconds from the second load to its analysis. It waits for at most 100.
+async fn wait_for_second_analysis() -> u32 {
     let world = World::new().await;
     let mut root = world.session().await;
     run_block(&mut root, "create table t (a int)").await;
+    let mut waits = Vec::new();
     let loads = async {
-        let mut waits = Vec::new();
         for count in 1..=2 {
             run_block(&mut root, "insert into t select generate_series(1, 200)").await;
             let analyzed = format!(
@@ -51,7 +51,32 @@ async fn a_load_that_ends_within_a_minute_of_an_analysis_is_analyzed_after_that_
             }
             waits.push(seconds);
         }
-        assert!(waits[0] < 40 && (50..100).contains(&waits[1]), "{waits:?}");
     };
     world.factory.services().clone().keep_statistics(loads).await;
+    assert!(waits[0] < 40, "{waits:?}");
+    waits[1]
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_load_that_ends_within_a_minute_of_an_analysis_is_analyzed_after_that_minute() {
+    let wait = wait_for_second_analysis().await;
+    assert!((50..100).contains(&wait), "{wait}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_analysis_without_a_pause_is_found() {
+    use meridian_schema::planted::{Bug, PLANTED};
+    PLANTED.set(Some(Bug::AnalysisHasNoPause));
+    let wait = wait_for_second_analysis().await;
+    PLANTED.set(None);
+    assert!(wait < 50, "{wait}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_postponed_analysis_that_is_forgotten_is_found() {
+    use meridian_services::planted::{Bug, PLANTED};
+    PLANTED.set(Some(Bug::PostponedAnalysisIsForgotten));
+    let wait = wait_for_second_analysis().await;
+    PLANTED.set(None);
+    assert_eq!(wait, 100);
 }

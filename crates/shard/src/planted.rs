@@ -118,6 +118,8 @@ pub enum Planted {
     ExpectApplied,
     /// A commit whose record was dropped counts as aborted (breaks I-9).
     DroppedCommitIsAborted,
+    /// A split or a hand-over holds new transactions back for five seconds (breaks the limit of 750 ms).
+    HoldTooLong,
 }
 
 impl crate::Config {

@@ -15,6 +15,7 @@
 use meridian_types::{Duration, Span, Timestamp, TxnId};
 
 use crate::leader::{Leader, Phase};
+use crate::planted::Planted;
 use crate::replica::{Replica, Step};
 use crate::{ReadMode, Request, RequestId, ShardError};
 
@@ -120,6 +121,7 @@ impl Replica {
         {
             return cx.reply(id, Err(ShardError::Overloaded));
         }
+        let too_long = self.config.has(Planted::HoldTooLong).then_some(Duration::from_secs(5));
         let (leader, now) = (self.leader_mut(), cx.now.mono);
         if leader.quieting.is_some() || leader.is_draining() {
             return cx.reply(id, Err(ShardError::Overloaded));
@@ -131,7 +133,8 @@ impl Replica {
         if yields && leader.has_immovable_losers(&request) {
             return cx.reply(id, Err(ShardError::WouldBlock));
         }
-        leader.quieting = Some(Quieting { id, request, deadline: now + leader.hold, passes_locks, yields });
+        let deadline = now + too_long.unwrap_or(leader.hold);
+        leader.quieting = Some(Quieting { id, request, deadline, passes_locks, yields });
     }
 
     /// Runs or refuses the waiting request when its time has come.

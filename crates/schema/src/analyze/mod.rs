@@ -27,6 +27,7 @@ use meridian_types::{Gate, limits};
 
 use self::pieces::Spread;
 use self::sample::{Row, Sample};
+use crate::planted::{self, Bug};
 use crate::{DdlServices, catalog_error, placeholder};
 
 /// How much is found out about a column that says nothing else: so many common values and parts of a histogram.
@@ -130,6 +131,7 @@ impl DdlServices {
             };
             // PostgreSQL's measure: a tenth of the rows, and fifty.
             let enough = 50 + (known / 10.0) as u64;
+            let stores_time = stores_time && !planted::has(Bug::AnalysisHasNoPause);
             let now = stores_time.then_some(self.kv.now().map_err(sql_error)?.latest());
             let analysis = transact_sql(&*self.kv, Attempts::ONCE, |txn| async move {
                 let analysis = CatalogStore::count_changes(&*txn, id, written, enough, now)

@@ -119,6 +119,38 @@ fn among_slow_transactions_a_newcomer_is_held_for_the_usual_time() {
     shard.locked(newcomer);
 }
 
+/// Whether a newcomer has its answer after 700 and after 760 ms, while a split or a hand-over waits for a transaction that
+/// does not end.
+fn newcomer_is_answered(new_shard: impl Fn() -> Shard) -> [[bool; 2]; 2] {
+    let hand_over = Request::WhenQuiet(Box::new(Request::TransferLeader { to: NodeId::new(2) }));
+    [quiet_split(), hand_over].map(|change| {
+        let mut shard = new_shard();
+        shard.reads(10, "x");
+        shard.ask(change);
+        let newcomer = shard.lock(blind(20), LockMode::Exclusive, get("y"));
+        [700, 60].map(|millis| {
+            shard.pass(Duration::from_millis(millis));
+            shard.answers.contains_key(&newcomer)
+        })
+    })
+}
+
+#[test]
+fn a_split_or_a_hand_over_holds_a_newcomer_for_750_ms() {
+    assert_eq!(newcomer_is_answered(Shard::new), [[false, true]; 2]);
+}
+
+#[cfg(feature = "planted-bugs")]
+#[test]
+fn a_hold_that_lasts_too_long_is_found() {
+    let planted = || {
+        let mut shard = Shard::new();
+        shard.replica.plant(Planted::HoldTooLong);
+        shard
+    };
+    assert_eq!(newcomer_is_answered(planted), [[false, false]; 2]);
+}
+
 #[test]
 fn a_drain_shortens_the_wait() {
     let mut shard = Shard::new();
