@@ -76,6 +76,7 @@ mod host;
 mod leftovers;
 mod links;
 mod liveness;
+mod load_changes;
 mod moves;
 mod network;
 mod operator;

@@ -18,6 +18,7 @@ use crate::bad_blocks::{await_repairs, spoil};
 use crate::disk::DiskFaults;
 use crate::faults::Faults;
 use crate::leftovers::forget_past;
+use crate::load_changes::LoadChanges;
 use crate::operator::{Done, operate};
 use crate::own_time::{SourceChanges, TimeSource};
 use crate::place::NodePlace;
@@ -53,6 +54,8 @@ pub struct Options {
     pub misses: bool,
     /// Whether links also lose packets or are cut singly, and nodes probe them.
     pub sick_links: bool,
+    /// Whether shards split, move and change their leaders for load all the time. Moves need more than three nodes.
+    pub load_changes: bool,
     /// Where the nodes get their time.
     pub source: TimeSource,
 }
@@ -68,6 +71,7 @@ impl Default for Options {
             faults: true,
             misses: false,
             sick_links: false,
+            load_changes: false,
             source: TimeSource::Masters,
         }
     }
@@ -258,6 +262,7 @@ impl Run {
         let mut link_faults =
             options.sick_links.then(|| LinkFaults::new(&self.world, stream(self.seed, 151)));
         let mut changes = (options.source == TimeSource::Changing).then(SourceChanges::default);
+        let mut load_changes = options.load_changes.then(|| LoadChanges::new(stream(self.seed, 99)));
         let mut operator = None;
         if options.faults {
             let work = operate(self.places.clone(), stream(self.seed, 4), done.clone());
@@ -273,6 +278,9 @@ impl Run {
                 }
             }
             if let Some(kind) = link_faults.as_mut().and_then(|faults| faults.tick(&self.world)) {
+                *faults.counts.entry(kind).or_default() += 1;
+            }
+            if let Some(kind) = load_changes.as_mut().and_then(|changes| changes.tick(&self.world)) {
                 *faults.counts.entry(kind).or_default() += 1;
             }
             if changes.as_mut().is_some_and(|changes| changes.tick(&self.world)) {

@@ -35,6 +35,7 @@ mod snapshots;
 #[path = "whole_nodes/wrong_clocks.rs"]
 mod wrong_clocks;
 
+use std::collections::BTreeSet;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use meridian_sim_nodes::{
@@ -74,6 +75,29 @@ fn moving_locks_lose_no_update_under_faults() {
     for seed in 1..=3 {
         meridian_sim_nodes::moved_locks_under_faults(seed, Planted::default())
             .unwrap_or_else(|violation| panic!("{violation}"));
+    }
+}
+
+#[test]
+fn constant_changes_for_load_break_no_promise() {
+    listen();
+    let mut kinds = BTreeSet::new();
+    for seed in 1..=if more_seeds() { 20 } else { 3_u64 } {
+        let options = Options {
+            nodes: Some(4),
+            time: Duration::from_secs(20),
+            workload: Some(if seed.is_multiple_of(2) { "bank" } else { "list-append" }),
+            faults: seed > 2,
+            load_changes: true,
+            ..Options::default()
+        };
+        let report = run(seed, &options).unwrap_or_else(|violation| panic!("{violation}"));
+        println!("seed {seed}: {report}");
+        assert!(options.faults || (report.counts.ok > 20 && report.counts.unknown == 0), "{report}");
+        kinds.extend(report.faults.into_keys());
+    }
+    for kind in ["split for load", "hand-over for load", "move for load"] {
+        assert!(kinds.contains(kind), "no {kind} has succeeded");
     }
 }
 
