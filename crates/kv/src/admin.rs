@@ -22,6 +22,7 @@ use meridian_types::{GroupId, Key, NodeId, Span, TxnId};
 use crate::call::{Failure, Resend, Tries};
 use crate::gateway::Gateway;
 use crate::limits::{ID_BLOCK, META_PAGE_ROWS, PAUSE_MAX, SCRUB_RATE, STATUS_ROWS};
+use crate::membership::refused;
 use crate::meta::{Wanted, decode_descriptor};
 use crate::urgency::Urgency;
 use crate::{lessees, moves};
@@ -149,6 +150,11 @@ pub trait NodeAdmin: Send + Sync {
 
     /// Whether the node may be given leadership: it can bound its clock, its disk works, and it is not being drained.
     async fn may_lead(&self, node: NodeId) -> Result<bool, KvError>;
+
+    /// A node's [`NodeLoad::share`]. `None` if it reports none, or does not answer.
+    async fn load_share(&self, _node: NodeId) -> Option<u64> {
+        None
+    }
 
     /// Whether the node answers that it has just restarted, and so grants no lease yet.
     async fn is_settling(&self, _node: NodeId) -> bool {
@@ -410,11 +416,9 @@ impl ClusterAdmin {
     pub fn transfer(&self, group: u64, node: NodeId, urgency: Urgency) -> BoxFuture<'_, Result<(), KvError>> {
         Box::pin(async move {
             self.await_settled(node).await?;
-            let shard = self.shard_of(group).await?;
+            let shard = self.named_shard(group, None).await?;
             if shard.voters().all(|voter| voter != node) {
-                return Err(KvError::Unavailable {
-                    detail: format!("group {group} has no voter on node {node}"),
-                });
+                return refused(format!("group {group} has no voter on node {node}"));
             }
             // The leader stops serving until its successor takes over, or its lease ends.
             if !self.answers(node).await {
@@ -696,9 +700,6 @@ impl Cluster for ClusterAdmin {
     }
 
     async fn transfer_leader(&self, group: u64, node: NodeId) -> Result<(), KvError> {
-        if self.named_shard(group, None).await?.voters().all(|voter| voter != node) {
-            return crate::membership::reject(format!("group {group} has no voter on node {node}"));
-        }
         self.transfer(group, node, Urgency::commanded()).await?;
         self.note_chosen_leader(group, node);
         Ok(())
