@@ -524,10 +524,12 @@ impl<'q> Writer<'_, 'q> {
     }
 }
 
-/// The tables below an item of FROM.
+/// An item of FROM, and the items below it whose columns keep their names there. A list of aliases replaces these names.
 pub(super) fn factors<'q>(factor: &'q TableFactor, out: &mut Vec<&'q TableFactor>) {
     out.push(factor);
-    if let TableFactor::NestedJoin { table_with_joins: t, .. } = factor {
+    if let TableFactor::NestedJoin { table_with_joins: t, alias } = factor
+        && alias.as_ref().is_none_or(|alias| alias.columns.is_empty())
+    {
         factors(&t.relation, out);
         t.joins.iter().for_each(|join| factors(&join.relation, out));
     }
