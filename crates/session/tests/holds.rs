@@ -106,6 +106,18 @@ async fn a_name_is_not_reported_as_taken_while_its_job_may_fail() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn an_index_waits_for_its_namesake_on_another_table() {
+    let (world, mut session) = furnished(World::new().await).await;
+    run(&mut session, "create table parted (id int) partition by range (id)").await;
+    let waiting = [
+        "create index own on other (id)",
+        "create index if not exists own on other (id)",
+        "create index if not exists own on parted (id)",
+    ];
+    check_holds(&world, "create index own on t (a)", &waiting, &[]).await;
+}
+
+#[tokio::test(start_paused = true)]
 async fn changes_wait_for_exactly_the_jobs_that_rely_on_their_objects() {
     let cases: [(&str, &[&str], &[&str]); 5] = [
         (

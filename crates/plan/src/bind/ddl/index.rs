@@ -1,6 +1,6 @@
 //! CREATE INDEX and DROP INDEX.
 
-use meridian_catalog::{AccessMethod, Direction, Relation, TableRef};
+use meridian_catalog::{AccessMethod, Direction, IndexState, Relation, TableRef};
 use meridian_datum::{DataType, Result, SqlError, SqlState};
 use sqlparser::ast;
 
@@ -21,14 +21,19 @@ impl DdlBinder<'_> {
         // The plan of a statement that skips its index names no table, so the owner is checked here.
         self.owner_of(table.id.into())?;
         self.guard(&table);
-        if table.partitioning.is_some() {
-            return self.create_partitioned_index(c, table);
-        }
-        let is_being_built = table.indexes.iter().any(|own| {
-            Some(&own.name) == c.name.as_ref() && own.state != meridian_catalog::IndexState::Public
-        });
-        let bound = self.index_on(c, &table);
-        super::doubtful::doubt(table, is_being_built, bound)
+        // All tables of a schema share the names of indexes, so the job may be that of another table.
+        let building = match c.name.as_ref().and_then(|n| self.ctx.snapshot.relation_in(table.schema, n)) {
+            Some(Relation::Index(of, id)) if of.index(id).is_some_and(|i| i.state != IndexState::Public) => {
+                Some(of)
+            }
+            _ => None,
+        };
+        let bound = match table.partitioning.is_some() {
+            true => self.create_partitioned_index(c, table.clone()),
+            false => self.index_on(c, &table),
+        };
+        let is_being_built = building.is_some();
+        super::doubtful::doubt(building.unwrap_or(table), is_being_built, bound)
     }
 
     /// Binds CREATE INDEX for one table, without its partitions.
