@@ -39,8 +39,10 @@ impl<'q> Writer<'_, 'q> {
         let mut left = Vec::new();
         factors(&item.relation, &mut left);
         for join in &item.joins {
-            for name in self.merged_by(join, &left)? {
-                self.merged_name(&name, &left, &join.relation, true);
+            let mut names = self.using_list(join, &left)?;
+            let alias = names.pop_if(|name| join_alias(name).is_some());
+            for name in names {
+                self.declare_merged(name, &left, &join.relation, alias.as_deref().and_then(join_alias));
             }
             factors(&join.relation, &mut left);
         }
@@ -49,6 +51,13 @@ impl<'q> Writer<'_, 'q> {
 
     /// The names of the columns that a join merges.
     pub(super) fn merged_by(&self, join: &ast::Join, left: &[&'q TableFactor]) -> Result<Vec<String>> {
+        let mut names = self.using_list(join, left)?;
+        names.retain(|name| join_alias(name).is_none());
+        Ok(names)
+    }
+
+    /// The same, followed by the alias behind USING.
+    fn using_list(&self, join: &ast::Join, left: &[&'q TableFactor]) -> Result<Vec<String>> {
         use JoinOperator as J;
         let (J::Join(c)
         | J::Inner(c)
@@ -60,9 +69,7 @@ impl<'q> Writer<'_, 'q> {
         else {
             return Ok(Vec::new());
         };
-        let mut names = self.joined_by(c, &join.relation, left)?;
-        names.retain(|name| join_alias(name).is_none());
-        Ok(names)
+        self.joined_by(c, &join.relation, left)
     }
 
     /// The names in USING with its alias, or those that NATURAL stands for.
@@ -109,7 +116,7 @@ impl<'q> Writer<'_, 'q> {
             self.node(&node, false)?;
             self.close();
         } else if !names.is_empty() {
-            let names = names.iter().map(|n| self.merged_name(n, left, &join.relation, false));
+            let names = names.iter().map(|n| self.merged_name(n, left, &join.relation));
             let names = names.collect::<Vec<_>>().join(", ");
             self.texts(&[" USING (", &names, ")"]);
             if let Some(alias) = alias.as_deref().and_then(join_alias) {

@@ -75,6 +75,17 @@ impl Item<'_> {
     }
 }
 
+/// A column that a join merges. Several joins of a query may have one of the same name.
+#[derive(Debug)]
+struct Merged {
+    name: String,
+    text: String,
+    /// The items on the join's left. The binder lists the column under one of them.
+    left: Vec<TableName>,
+    /// The alias behind USING.
+    alias: Option<String>,
+}
+
 /// The names of one query.
 #[derive(Debug, Default)]
 pub(super) struct Level<'q> {
@@ -82,7 +93,7 @@ pub(super) struct Level<'q> {
     /// The names in use, with how many others were made of each.
     taken: HashMap<String, usize>,
     /// Columns that a join has merged into values of their own.
-    merged: HashMap<String, String>,
+    merged: Vec<Merged>,
     /// Names that `*` has more than once.
     pub(super) repeated: Vec<Arc<str>>,
     /// The names of its common table expressions.
@@ -387,8 +398,12 @@ impl<'q> Writer<'_, 'q> {
         let is_side =
             |item: &Item<'q>| item.columns.iter().any(|c| c.col.is_some_and(|col| read.contains(col)));
         let level = self.levels.iter().rev().find(|level| level.items.iter().any(is_side));
-        let name =
-            level.and_then(|level| level.merged.get(&*column.name)).ok_or_else(|| unbound(&column.name))?;
+        let is_meant = |own: &&Merged| match found.is_merged {
+            true => own.left.contains(&found.table),
+            false => own.alias.as_deref() == Some(&*found.table.alias),
+        };
+        let named = level.into_iter().flat_map(|level| &level.merged).filter(|own| *own.name == *column.name);
+        let name = &named.max_by_key(is_meant).ok_or_else(|| unbound(&column.name))?.text;
         let qualifier =
             if found.is_merged { String::new() } else { format!("{}.", quote_ident(&found.table.alias)) };
         Ok(Node::Column { qualifier, name: name.clone(), domain: None })
@@ -466,13 +481,27 @@ impl<'q> Writer<'_, 'q> {
         self.levels.iter().any(|level| level.ctes.iter().any(|name| name == table))
     }
 
+    /// Notes a column that a join merges, for the expressions that read it. `alias` is the one behind USING.
+    pub(super) fn declare_merged(
+        &mut self,
+        name: String,
+        left: &[&'q TableFactor],
+        right: &'q TableFactor,
+        alias: Option<&str>,
+    ) {
+        let text = self.merged_name(&name, left, right);
+        let left = left.iter().filter_map(|factor| self.item(factor)).map(|item| item.name.clone()).collect();
+        if let Some(level) = self.levels.last_mut() {
+            level.merged.push(Merged { name, text, left, alias: alias.map(str::to_owned) });
+        }
+    }
+
     /// The name in USING of the columns that are called so on both sides.
     pub(super) fn merged_name(
         &mut self,
         name: &str,
         left: &[&'q TableFactor],
         right: &'q TableFactor,
-        is_declared: bool,
     ) -> String {
         let mut right_factors = Vec::new();
         factors(right, &mut right_factors);
@@ -490,18 +519,14 @@ impl<'q> Writer<'_, 'q> {
                 _ => None,
             }
         };
-        let text = match (side(left), side(&right_factors)) {
+        match (side(left), side(&right_factors)) {
             (None, None) => quote_ident(name),
             (l, r) => {
                 let half = |at: Option<usize>| at.map_or_else(|| format!("={name}"), |at| format!(" {at}"));
                 let text = format!("\0&{}\0&{}", half(l), half(r));
                 format!("\"{}\"", text.replace('"', "\"\""))
             }
-        };
-        if is_declared && let Some(level) = self.levels.last_mut() {
-            level.merged.insert(name.to_owned(), text.clone());
         }
-        text
     }
 
     /// The mark behind the alias of a join without a list. A later column may repeat a name that the query uses.
