@@ -1,8 +1,8 @@
 //! Writes PEM files so that a node which reads meanwhile gets the old file or the new one.
 
-use std::fs::{self, DirBuilder, File, OpenOptions};
+use std::fs::{self, DirBuilder, File, OpenOptions, Permissions};
 use std::io::{self, Write};
-use std::os::unix::fs::{DirBuilderExt, MetadataExt, OpenOptionsExt, fchown};
+use std::os::unix::fs::{DirBuilderExt, MetadataExt, OpenOptionsExt, PermissionsExt, fchown};
 use std::path::{Path, PathBuf};
 
 use base64::Engine;
@@ -36,7 +36,11 @@ pub(crate) fn make_folder(path: &Path) -> Result<()> {
 }
 
 fn open_new(path: &Path, access: Access) -> io::Result<File> {
-    OpenOptions::new().write(true).create_new(true).mode(access as u32).open(path)
+    let file = OpenOptions::new().write(true).create_new(true).mode(access as u32).open(path)?;
+    // The umask must not close a public file: root's copy on a machine keeps the mode, and the node has to read it. A
+    // file system without modes may refuse this.
+    file.set_permissions(Permissions::from_mode(access as u32)).ok();
+    Ok(file)
 }
 
 fn sync_folder_of(path: &Path) -> io::Result<()> {

@@ -173,6 +173,18 @@ async fn certificates_are_read_again() {
     assert!(both().iter().all(|part| is_in(&new, part)));
 }
 
+/// Root copies these files to the machines, where the node's own account reads them.
+#[test]
+fn certificates_and_lists_are_readable_under_any_umask() {
+    let script = r#"umask 077 && folder=$(mktemp -d) && cd "$folder" || exit
+        "$0" cert cluster --certs . one >made && "$0" cert revoke --certs . >made &&
+            stat -c %a ca.crl one/ca.crl one/ca.crt one/node.crt one/node.key
+        rm -r "$folder""#;
+    let binary = std::fs::canonicalize(meridian_sql_tests::meridian_binary()).unwrap();
+    let made = Command::new("sh").args(["-c", script]).arg(binary).output().unwrap();
+    assert_eq!(String::from_utf8_lossy(&made.stdout), "644\n644\n644\n644\n600\n", "{made:?}");
+}
+
 /// The port for HTTP opens after the certificates are read, and before the data is.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_node_that_opens_its_data_notices_new_certificates_and_survives_a_hangup() {
