@@ -169,14 +169,16 @@ impl NodeSecurity {
     }
 }
 
-/// The inode and the time of the last change of each certificate, list and key, through symbolic links.
-pub(crate) type Files = BTreeMap<PathBuf, (u64, Option<SystemTime>)>;
+/// The inode, the time of the last change, and the mode and owners of each certificate, list and key, through symbolic
+/// links. A file that was refused is often mended by `chmod` or `chown` alone.
+pub(crate) type Files = BTreeMap<PathBuf, (u64, Option<SystemTime>, [u32; 3])>;
 
 pub(crate) fn files(dir: &Path) -> Files {
     let paths = fs::read_dir(dir).into_iter().flatten().flatten().map(|entry| entry.path());
     let state = |path: PathBuf| {
         let metadata = fs::metadata(&path).ok()?;
-        Some((path, (metadata.ino(), metadata.modified().ok())))
+        let access = [metadata.permissions().mode(), metadata.uid(), metadata.gid()];
+        Some((path, (metadata.ino(), metadata.modified().ok(), access)))
     };
     paths
         .filter(|path| path.extension().is_some_and(|e| e == "crt" || e == "crl" || e == "key"))
@@ -318,6 +320,19 @@ mod tests {
         // A list revokes only the bytes that its authority has signed.
         let signed = meridian_tls::pem::certificates(&both).unwrap().remove(0);
         assert_eq!(first_certificate(&both), Some(signed.to_vec()));
+    }
+
+    #[test]
+    fn a_key_with_another_mode_has_changed() {
+        let dir = std::env::temp_dir().join(format!("meridian-modes-{}", std::process::id()));
+        fs::create_dir_all(&dir).unwrap();
+        fs::write(dir.join("node.key"), "").unwrap();
+        let [open, closed] = [0o644, 0o600].map(|mode| {
+            fs::set_permissions(dir.join("node.key"), fs::Permissions::from_mode(mode)).unwrap();
+            files(&dir)
+        });
+        fs::remove_dir_all(&dir).unwrap();
+        assert_ne!(open, closed);
     }
 
     #[test]
