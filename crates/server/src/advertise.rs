@@ -59,9 +59,18 @@ impl Candidates {
         look_up: impl Fn(&str) -> Vec<SocketAddr> + Sync,
     ) -> Candidates {
         let given = given.or_else(|| Some(listen.to_string()).filter(|own| join.contains(own)));
+        let is_everywhere = listen.ip().is_unspecified();
+        let is_here = |address: &SocketAddr| {
+            let ip = address.ip();
+            address.port() == listen.port() && if is_everywhere { is_own(address) } else { ip == listen.ip() }
+        };
         if let Some(own) = &given {
-            let leads =
-                |name: &String| (name.clone(), if name == own { Leads::Here } else { Leads::Elsewhere });
+            // A lone node may list itself by another address than it advertises, and must not take that for a peer.
+            let leads = |name: &String| {
+                let numeric = name.replace("localhost:", "127.0.0.1:").parse::<SocketAddr>();
+                let is_me = name == own || numeric.is_ok_and(|address| is_here(&address));
+                (name.clone(), if is_me { Leads::Here } else { Leads::Elsewhere })
+            };
             let join = join.iter().map(leads).collect();
             return Candidates { given, listen, join, certified: Vec::new(), numeric: None };
         }
@@ -77,11 +86,6 @@ impl Candidates {
             let lookups: Vec<_> = names.iter().map(|name| scope.spawn(move || look_up(name))).collect();
             lookups.into_iter().map(|lookup| lookup.join().unwrap_or_default()).collect()
         });
-        let is_everywhere = listen.ip().is_unspecified();
-        let is_here = |address: &SocketAddr| {
-            let ip = address.ip();
-            address.port() == listen.port() && if is_everywhere { is_own(address) } else { ip == listen.ip() }
-        };
         let leads = |addresses: &Vec<SocketAddr>| match addresses.iter().any(is_here) {
             true => Leads::Here,
             false if addresses.is_empty() => Leads::Nowhere,
@@ -255,6 +259,19 @@ mod tests {
         let has_peers = |join: &[&str]| candidates("127.0.0.1:1", join, &[]).has_peers();
         assert!(!has_peers(&["one:1"]) && !has_peers(&["gone:1"]));
         assert!(has_peers(&["two:1"]) && has_peers(&["one:1", "gone:1"]));
+    }
+
+    #[test]
+    fn a_node_that_advertises_another_address_is_not_its_own_peer() {
+        let has_peers = |listen: &str, join: &str| {
+            let (given, join) = (Some("db:1".to_owned()), [join.to_owned()]);
+            Candidates::find(given, listen.parse().unwrap(), &join, &[], |_| Vec::new()).has_peers()
+        };
+        for listen in ["127.0.0.1:1", "0.0.0.0:1"] {
+            let entries = ["db:1", "127.0.0.1:1", "localhost:1", "localhost:2", "other:1"];
+            assert_eq!(entries.map(|join| has_peers(listen, join)), [false, false, false, true, true]);
+        }
+        assert!(has_peers("127.0.0.2:1", "localhost:1"));
     }
 
     #[test]
