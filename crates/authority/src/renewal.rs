@@ -38,14 +38,23 @@ impl Authority {
         for entry in entries(&archive)? {
             paths.extend(if entry.is_dir() { entries(&entry)? } else { vec![entry] });
         }
-        let is_valid = |certificate: &X509Certificate<'_>| {
-            Holder::of(certificate).is_some_and(|holder| holders.contains(&holder))
+        // A machine's folder goes by its first name. Its other names, such as a balancer's, come and go.
+        let is_same = |path: &Path, old: &Holder, holder: &Holder| match (old, holder) {
+            (Holder::Node(a), Holder::Node(b)) if path.parent() != Some(archive.as_path()) => {
+                a.first() == b.first()
+            }
+            _ => old == holder,
+        };
+        let is_valid = |path: &Path, certificate: &X509Certificate<'_>| {
+            Holder::of(certificate)
+                .is_some_and(|old| holders.iter().any(|holder| is_same(path, &old, holder)))
                 && self.has_issued(certificate)
                 && certificate.validity().is_valid()
                 && !revoked.contains_key(&certificate.serial.to_bytes_be())
         };
         paths.retain(|path| {
-            read_first(path).is_ok_and(|der| parse(path, &der).is_ok_and(|old| is_valid(&old)))
+            read_first(path)
+                .is_ok_and(|der| parse(path, &der).is_ok_and(|old| is_valid(path.as_path(), &old)))
         });
         Ok(paths)
     }

@@ -103,6 +103,15 @@ fn the_predecessors_of_a_certificate_are_named_until_they_are_revoked() {
 }
 
 #[test]
+fn a_machine_that_has_got_another_name_keeps_its_predecessors() {
+    let dir = Scratch::new("further-name");
+    Authority::equip(&dir.0, &machines(&["one", "two"]), 1).unwrap();
+    let present = Authority::equip(&dir.0, &machines(&["one,db", "two,db"]), 1).unwrap();
+    let old = Authority::open(&dir.0).unwrap().valid_predecessors(&present[..1]).unwrap();
+    assert_eq!(old, [dir.0.join("replaced/one/node.crt")]);
+}
+
+#[test]
 fn an_authority_that_openssl_has_made_signs_and_revokes() {
     for (name, key) in [("ec", "ec -pkeyopt ec_paramgen_curve:P-256"), ("rsa", "rsa:2048")] {
         let dir = Scratch::new(name);
