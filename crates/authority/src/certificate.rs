@@ -145,6 +145,18 @@ pub(crate) fn read_first(path: &Path) -> Result<Vec<u8>> {
     all.first().map(|der| der.to_vec()).ok_or_else(|| unusable(path, "it holds no certificate"))
 }
 
+/// The first certificate of a PEM file, and those of further holders. The authorities of their chains are left out.
+pub(crate) fn read_bundle(path: &Path) -> Result<Vec<Vec<u8>>> {
+    let mut bundle = vec![read_first(path)?];
+    let all = meridian_tls::pem::read_certificates(path).map_err(|error| unusable(path, error))?;
+    for der in all.iter().skip(1) {
+        if !parse(path, der)?.is_ca() {
+            bundle.push(der.to_vec());
+        }
+    }
+    Ok(bundle)
+}
+
 pub(crate) fn parse<'a>(path: &Path, der: &'a [u8]) -> Result<X509Certificate<'a>> {
     let parsed = x509_parser::parse_x509_certificate(der);
     parsed.map(|(_, certificate)| certificate).map_err(|error| unusable(path, error))

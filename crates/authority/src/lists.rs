@@ -9,7 +9,7 @@ use x509_parser::extensions::{ParsedExtension, X509Extension};
 use x509_parser::time::ASN1Time;
 
 use crate::authority::LISTS;
-use crate::certificate::{in_days, parse, read_first, since_epoch};
+use crate::certificate::{in_days, parse, read_bundle, since_epoch};
 use crate::files::{self, Access, pem};
 use crate::{Authority, Result, unusable};
 
@@ -67,15 +67,16 @@ impl Authority {
         let _lock = lock.map_err(|error| unusable(&self.folder, error))?;
         let Lists { mut revoked, others } = self.lists()?;
         for path in certificates {
-            let der = read_first(path)?;
-            let certificate = parse(path, &der)?;
-            if *certificate.public_key().subject_public_key.data == *self.issuer.key().public_key_raw() {
-                return Err(unusable(path, "an authority can't revoke itself: take it out of ca.crt"));
+            for der in read_bundle(path)? {
+                let certificate = parse(path, &der)?;
+                if *certificate.public_key().subject_public_key.data == *self.issuer.key().public_key_raw() {
+                    return Err(unusable(path, "an authority can't revoke itself: take it out of ca.crt"));
+                }
+                if !self.has_issued(&certificate) {
+                    return Err(unusable(path, "it is no certificate that ca.key has signed"));
+                }
+                revoked.entry(certificate.serial.to_bytes_be()).or_insert_with(|| in_days(0));
             }
-            if !self.has_issued(&certificate) {
-                return Err(unusable(path, "it is no certificate that ca.key has signed"));
-            }
-            revoked.entry(certificate.serial.to_bytes_be()).or_insert_with(|| in_days(0));
         }
         let entry = |(serial, time): (Vec<u8>, ASN1Time)| RevokedCertParams {
             serial_number: SerialNumber::from_slice(&serial),

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use x509_parser::certificate::X509Certificate;
 
 use crate::authority::CERTIFICATE;
-use crate::certificate::{parse, read_first};
+use crate::certificate::{parse, read_bundle, read_first};
 use crate::files::{REPLACED, entries, named};
 use crate::{Authority, Holder, Result};
 
@@ -32,8 +32,9 @@ impl Authority {
             return Ok(paths);
         }
         for path in certificates {
-            let der = read_first(path)?;
-            holders.extend(Holder::of(&parse(path, &der)?));
+            for der in read_bundle(path)? {
+                holders.extend(Holder::of(&parse(path, &der)?));
+            }
         }
         for entry in entries(&archive)? {
             paths.extend(if entry.is_dir() { entries(&entry)? } else { vec![entry] });

@@ -112,6 +112,19 @@ fn a_machine_that_has_got_another_name_keeps_its_predecessors() {
 }
 
 #[test]
+fn all_holders_in_one_file_are_revoked() {
+    let dir = Scratch::new("bundle");
+    let (authority, _) = Authority::create(&dir.0, 30).unwrap();
+    for user in ["ann", "bob"] {
+        authority.issue(&client(user), 1).unwrap();
+    }
+    let bundle = ["client.ann.crt", "ca.crt", "client.bob.crt"].map(|name| dir.read(name)).concat();
+    fs::write(dir.0.join("bundle"), bundle).unwrap();
+    authority.revoke(&[dir.0.join("bundle")], 30).unwrap();
+    assert_eq!(authority.lists().unwrap().revoked.len(), 2);
+}
+
+#[test]
 fn an_authority_that_openssl_has_made_signs_and_revokes() {
     for (name, key) in [("ec", "ec -pkeyopt ec_paramgen_curve:P-256"), ("rsa", "rsa:2048")] {
         let dir = Scratch::new(name);
