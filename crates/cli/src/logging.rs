@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use chrono::{SecondsFormat, Utc};
 use meridian_server::AuditLog;
+use tracing::level_filters::LevelFilter;
 use tracing_subscriber::fmt::format::Writer;
 use tracing_subscriber::fmt::time::FormatTime;
 use tracing_subscriber::layer::{Context, SubscriberExt};
@@ -45,6 +46,15 @@ impl Drop for Log {
     }
 }
 
+/// Adds `warn` to a filter that names no level. A word such as `warning` counts as a module, and would hide all errors.
+fn with_level(filter: &str) -> String {
+    let is_level = |part: &str| !part.is_empty() && part.parse::<LevelFilter>().is_ok();
+    if filter.contains('=') || filter.split(',').any(is_level) {
+        return filter.to_owned();
+    }
+    format!("warn,{filter}").trim_end_matches(',').to_owned()
+}
+
 /// Starts logging. A filter that can't be parsed is reported and replaced by `warn`. The audit log has a setting of its own,
 /// and is in JSON whatever the rest is in. It must lose no line, so it has a queue of its own.
 pub(crate) fn start(cli: &Cli) -> io::Result<Log> {
@@ -58,7 +68,7 @@ pub(crate) fn start(cli: &Cli) -> io::Result<Log> {
     if matches!(cli.command, Command::Start(_) | Command::Demo(_)) {
         escape_panics();
     }
-    let filter = EnvFilter::try_new(&cli.log).unwrap_or_else(|error| {
+    let filter = EnvFilter::try_new(with_level(&cli.log)).unwrap_or_else(|error| {
         eprintln!("meridian: log filter '{}' is ignored: {error}", cli.log);
         EnvFilter::new("warn")
     });
@@ -76,4 +86,17 @@ pub(crate) fn start(cli: &Cli) -> io::Result<Log> {
     };
     tracing_subscriber::registry().with(log).init();
     Ok(Log(queue, audit))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_filter_without_a_level_hides_no_warning() {
+        assert_eq!(["warning", ""].map(with_level), ["warn,warning", "warn"]);
+        for filter in ["off", "INFO", "meridian_node=debug", "meridian_node,error"] {
+            assert_eq!(with_level(filter), filter);
+        }
+    }
 }
