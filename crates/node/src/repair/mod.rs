@@ -12,6 +12,7 @@
 //! Its rows stay until that has arrived.
 
 mod fill;
+mod pace;
 mod source;
 mod strays;
 
@@ -23,7 +24,7 @@ use meridian_keys::version;
 use meridian_rpc::{PieceAnswer, RepairMessage};
 use meridian_shard::{Fetch, Input, Request, ShardError};
 use meridian_storage::{Family, Hole, Holes, Scope, StorageError};
-use meridian_types::{ClusterVersion, Duration, Gate, GroupId, Key, NodeId, Timestamp, Version};
+use meridian_types::{ClusterVersion, Duration, Gate, GroupId, Key, NodeId, Span, Timestamp, Version};
 use parking_lot::Mutex;
 use tokio::sync::oneshot;
 
@@ -32,9 +33,6 @@ use crate::disk::Disk;
 use crate::host::Host;
 use crate::replicas::cell::Cell;
 use crate::{Counters, NodeClock};
-
-/// The pace of the verification. A terabyte takes a day and a half.
-const VERIFIED_BYTES_A_SECOND: u64 = 8 << 20;
 
 /// The pause between two passes over the files.
 const PASS_PAUSE: Duration = Duration::from_secs(600);
@@ -272,8 +270,9 @@ impl Repairs {
         if self.is_verification_due() {
             // Set first, so that a step that fails is not repeated at once.
             self.due.lock().verification = self.clock.mono() + LOST_PAUSE;
-            let verified = self.disk.mend(Scope::Next(VERIFIED_BYTES_A_SECOND))?;
-            let paced = Duration::from_millis(verified.bytes * 1_000 / VERIFIED_BYTES_A_SECOND);
+            let (rate, begun) = (pace::rate(self.disk.bytes_in(&Span::ALL)), self.clock.mono());
+            let verified = self.disk.mend(Scope::Next(rate))?;
+            let paced = pace::pause(rate, verified.bytes, self.clock.mono().since(begun));
             self.due.lock().verification =
                 self.clock.mono() + if verified.is_complete { paced + PASS_PAUSE } else { paced };
             removed += verified.removed;
