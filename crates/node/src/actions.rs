@@ -202,6 +202,7 @@ impl Work {
         node.counters.log_jobs.add(write.jobs() as u64);
         let now = node.clock.mono();
         node.turns.written(&write, now.since(begun), now);
+        node.log_waits.lock().note(batch.bytes(), now.since(begun));
     }
 
     /// Applies nothing after a failure (I-6). The engine may well take the next batch, whose applied slot would then

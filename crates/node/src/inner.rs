@@ -14,7 +14,7 @@ use crate::copies::Copies;
 use crate::counters::Counters;
 use crate::disk::Disk;
 use crate::driver::Driver;
-use crate::load::Load;
+use crate::load::{Load, LogWaits};
 use crate::node::NodeOptions;
 use crate::peers::Peers;
 use crate::planted::Bugs;
@@ -44,6 +44,7 @@ pub(crate) struct Inner {
     pub(crate) stopped: AtomicBool,
     pub(crate) load: Mutex<Load>,
     pub(crate) load_looks: AtomicU64,
+    pub(crate) log_waits: Mutex<LogWaits>,
     pub(crate) size_looks: AtomicU64,
 }
 
@@ -88,6 +89,7 @@ impl Inner {
             stopped: AtomicBool::new(false),
             load: Mutex::default(),
             load_looks: AtomicU64::new(0),
+            log_waits: Mutex::default(),
             size_looks: AtomicU64::new(0),
         })
     }

@@ -3,7 +3,7 @@
 use std::collections::{BTreeSet, VecDeque};
 
 use meridian_paxos::MemberKind;
-use meridian_types::{GroupId, Timestamp};
+use meridian_types::{Duration, GroupId, Timestamp};
 
 use crate::heat::{BUSY, LOOKS, Remedy};
 use crate::node::Node;
@@ -12,10 +12,47 @@ use crate::replicas::cell::{Core, Phase};
 
 /// A node is full above this share of its scarcest resource, in per cent.
 const FULL: u64 = 85;
-/// A disk is full when requests queue for it in this share of the time. Queues come and go even at its limit.
+/// A disk is full when requests queue for it, or the log waits for its bytes, in this share of the time. Queues come and
+/// go even at its limit.
 const DISK_FULL: u64 = 60;
+/// A smaller write of the log waits for its sync alone, which would serve many more commits in the same time.
+const LARGE_WRITE_BYTES: usize = 32 << 10;
 /// A share is the mean of so many looks, so that a burst moves no work.
 const WINDOW: usize = 10;
+
+/// The time in which the log waits for the disk to take its bytes.
+///
+/// Group commit keeps a sync under way at almost any load, so the time in writes says nothing. But a disk that falls
+/// behind, also through compactions, makes the writes both large and long.
+#[derive(Debug, Default)]
+pub(crate) struct LogWaits {
+    /// The time of the quickest write so far, which is the price of a sync at any load.
+    quickest: Option<Duration>,
+    /// What large writes have taken beyond that, since the last look.
+    waited: Duration,
+    looked_at: Timestamp,
+}
+
+impl LogWaits {
+    /// Records a synced write.
+    pub(crate) fn note(&mut self, bytes: usize, took: Duration) {
+        // An empty write may not reach the device.
+        if bytes == 0 {
+            return;
+        }
+        let quickest = self.quickest.map_or(took, |quickest| quickest.min(took));
+        self.quickest = Some(quickest);
+        if bytes >= LARGE_WRITE_BYTES {
+            self.waited = self.waited + took.saturating_sub(quickest);
+        }
+    }
+
+    /// The waits' share of the time since the last call, in per cent.
+    fn share(&mut self, now: Timestamp) -> u64 {
+        let elapsed = now.since(std::mem::replace(&mut self.looked_at, now));
+        std::mem::take(&mut self.waited).as_nanos() * 100 / elapsed.as_nanos().max(1)
+    }
+}
 
 /// A node's load at its last looks.
 #[derive(Debug, Default)]
@@ -65,7 +102,8 @@ impl Node {
             warm.extend(heat.is_warm().then_some(cell.group));
         }
         inner.replicas.cells().set_warm(warm);
-        let used = inner.driver.processor_share().max(inner.disk.saturation() * FULL / DISK_FULL);
+        let disk = inner.disk.saturation().max(inner.log_waits.lock().share(now));
+        let used = inner.driver.processor_share().max(disk * FULL / DISK_FULL);
         let rows_max = if inner.planted.has(Planted::AlwaysOverloaded) { Some(BUSY) } else { rows_max };
         let rows = inner.load.lock().rate(rows, now);
         let is_overloaded = inner.load.lock().look(rows, used, rows_max);
@@ -124,6 +162,20 @@ mod tests {
             let rate = load.rate(heats[second as usize % 4].look(now), now);
             assert_eq!(rate, 10 * second.min(4));
         }
+    }
+
+    #[test]
+    fn the_log_counts_by_what_its_large_writes_take_beyond_a_sync() {
+        let (mut waits, mut now) = (LogWaits::default(), Timestamp::ZERO);
+        // The share of a second that is filled with equal writes.
+        let mut share = |bytes: usize, millis: u64| {
+            (0..1_000 / millis).for_each(|_| waits.note(bytes, Duration::from_millis(millis)));
+            now += Duration::from_secs(1);
+            waits.share(now)
+        };
+        assert_eq!([share(0, 1), share(2_000, 10), share(2_000, 50)], [0; 3], "a light load");
+        assert_eq!(share(100_000, 10), 0, "the bytes cost nothing");
+        assert_eq!([share(100_000, 20), share(100_000, 50), share(2_000, 10)], [50, 80, 0]);
     }
 
     #[test]

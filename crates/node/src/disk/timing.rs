@@ -150,7 +150,7 @@ impl Timings {
     }
 
     /// The share of the looks since the last call, in per cent, at which reads queued or an engine held writes back.
-    /// Syncs of the log do not count: batching keeps one under way at any load.
+    /// Writes of the log are [judged by their size](crate::load::LogWaits): batching keeps one under way at any load.
     pub(crate) fn saturation(&self) -> u64 {
         let looks = std::mem::take(&mut *self.looks.lock());
         (100 * looks.saturated).checked_div(looks.all).unwrap_or_default()

@@ -98,10 +98,14 @@ impl Rig {
 
     /// Writes a new key, which it returns with the call.
     fn commit(&mut self, group: u64) -> (String, Call) {
+        self.commit_value(group, "v")
+    }
+
+    fn commit_value(&mut self, group: u64, value: &str) -> (String, Call) {
         self.commits += 1;
         let id = TxnId { first_start: self.clock.now().latest(), node: node_id(0), seq: self.commits };
         let row = format!("{group}/{}", self.commits);
-        let request = commit_of(TxnRef { id, registration: None }, vec![write(&row, "v")]);
+        let request = commit_of(TxnRef { id, registration: None }, vec![write(&row, value)]);
         (row, self.node.call(node_id(0), GroupId::new(group), request))
     }
 
@@ -145,6 +149,23 @@ fn no_commit_is_answered_while_the_log_hangs_and_all_turns_share_the_next_sync()
         assert_eq!(answered(&mut calls).len(), 1 + GROUPS.count());
         assert!(rig.node.counters().log_writes.get() - before <= 3, "with {turns} turns");
     }
+}
+
+#[test]
+fn slow_writes_of_the_log_count_as_load_only_if_they_are_large() {
+    let [small, large] = [100, 40_000].map(|bytes| {
+        let (mut rig, mut calls) = (Rig::new(6, 1), Vec::new());
+        for group in GROUPS {
+            *rig.disks.hanging.lock() = Some(DiskOp::LogWrite);
+            calls.push(rig.commit_value(group, &"v".repeat(bytes)));
+            rig.pass(200);
+            *rig.disks.hanging.lock() = None;
+            rig.pass(100);
+            rig.node.look_at_load(None);
+        }
+        rig.node.load_share()
+    });
+    assert!(small == 0 && large >= 20, "{small} and {large}");
 }
 
 #[test]
