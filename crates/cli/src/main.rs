@@ -83,13 +83,18 @@ fn main() -> ExitCode {
     let started = (
         threads("meridian", main_workers(), SQL_STACK).build(),
         threads("replication", 1, REPLICATION_STACK).build(),
+        threads("beats", 1, REPLICATION_STACK).build(),
         // Expressions of a schema change are as deep as those of any statement.
         threads("jobs", job_workers(), SQL_STACK).on_thread_start(meridian_server::give_way).build(),
         long_statements(),
     );
-    let (main, replication, jobs, long) = match started {
-        (Ok(main), Ok(replication), Ok(jobs), Ok(long)) => (main, replication, jobs, long),
-        (Err(error), ..) | (_, Err(error), ..) | (.., Err(error), _) | (.., Err(error)) => {
+    let (main, replication, beats, jobs, long) = match started {
+        (Ok(main), Ok(replication), Ok(beats), Ok(jobs), Ok(long)) => (main, replication, beats, jobs, long),
+        (Err(error), ..)
+        | (_, Err(error), ..)
+        | (_, _, Err(error), ..)
+        | (.., Err(error), _)
+        | (.., Err(error)) => {
             return fail(&format!("cannot start threads: {error}"));
         }
     };
@@ -100,6 +105,7 @@ fn main() -> ExitCode {
     };
     let runtimes = Runtimes {
         replication: replication.handle().clone(),
+        beats: beats.handle().clone(),
         jobs: jobs.handle().clone(),
         long_statements: long.each_ref().map(|runtime| runtime.handle().clone()),
     };
@@ -123,6 +129,7 @@ fn main() -> ExitCode {
     long.into_iter().for_each(|runtime| runtime.shutdown_timeout(EXIT_WITHIN));
     jobs.shutdown_timeout(EXIT_WITHIN);
     replication.shutdown_timeout(EXIT_WITHIN);
+    beats.shutdown_timeout(EXIT_WITHIN);
     match result {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => fail(&error.to_string()),

@@ -68,6 +68,9 @@ const UNACKNOWLEDGED: Duration = Duration::from_secs(4);
 /// The field of a stream's response that names the answering process.
 const PROCESS_FIELD: &str = "meridian-process";
 
+/// The first byte of a connection for urgent messages in clear text. HTTP/2 follows it. Needs `Gate::Replication6`.
+pub(crate) const URGENT_MAGIC: u8 = 0xD2;
+
 /// How long a dial may take, and its handshake again.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 
@@ -117,6 +120,7 @@ pub struct GrpcTransport {
     tunnels: Arc<Semaphore>,
     handler: OnceLock<Weak<dyn PeerHandler>>,
     runtime: tokio::runtime::Handle,
+    urgent_runtime: tokio::runtime::Handle,
     stopped: AtomicBool,
     /// Nodes whose builds are of no use here.
     refused: Mutex<BTreeSet<NodeId>>,
@@ -125,8 +129,13 @@ pub struct GrpcTransport {
 }
 
 impl GrpcTransport {
-    /// A transport without peers, which will stream to them on `runtime`.
-    pub fn new(config: GrpcConfig, runtime: tokio::runtime::Handle) -> Arc<Self> {
+    /// A transport without peers, which will stream to them on `runtime`, and send the
+    /// [urgent](PeerMessage::is_urgent) messages on `urgent_runtime`.
+    pub fn new(
+        config: GrpcConfig,
+        runtime: tokio::runtime::Handle,
+        urgent_runtime: tokio::runtime::Handle,
+    ) -> Arc<Self> {
         Arc::new_cyclic(|this| GrpcTransport {
             config,
             process: RandomState::new().hash_one(()).max(1),
@@ -140,6 +149,7 @@ impl GrpcTransport {
             tunnels: Arc::new(Semaphore::new(TUNNELS_MAX)),
             handler: OnceLock::new(),
             runtime,
+            urgent_runtime,
             stopped: AtomicBool::new(false),
             refused: Mutex::default(),
             stop: watch::channel(()).0,

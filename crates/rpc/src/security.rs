@@ -43,6 +43,9 @@ pub(crate) const LINK_PROTOCOL: &[u8] = b"meridian-link";
 /// The name of gRPC in a TLS handshake.
 pub(crate) const GRPC_PROTOCOL: &[u8] = b"h2";
 
+/// The name of gRPC on a connection for urgent messages. Needs `Gate::Replication6`.
+pub(crate) const URGENT_PROTOCOL: &[u8] = b"meridian-urgent";
+
 /// The user agent of commands. Without `client.root.crt`, nothing else tells their calls from a node's.
 pub const COMMAND_AGENT: &str = "meridian-command";
 
@@ -234,7 +237,7 @@ impl Security {
         // A resumed session skips the verifier, so a certificate would outlast its expiry.
         config.session_storage = Arc::new(rustls::server::NoServerSessionStorage {});
         config.send_tls13_tickets = 0;
-        config.alpn_protocols = vec![GRPC_PROTOCOL.into(), LINK_PROTOCOL.into()];
+        config.alpn_protocols = vec![GRPC_PROTOCOL.into(), LINK_PROTOCOL.into(), URGENT_PROTOCOL.into()];
         Ok(TlsAcceptor::from(Arc::new(config)))
     }
 

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use meridian_kv_api::{Cuts, FragmentPage, FragmentRequest};
 use meridian_loops::listener::Listener;
 use meridian_types::{NodeId, Span};
+use tokio::runtime::Handle;
 use tonic::metadata::MetadataValue;
 use tonic::transport::Server;
 use tonic::{Code, Request, Response, Status};
@@ -17,7 +18,7 @@ use crate::admin_client::{ERROR_FIELD, name_of};
 use crate::caller::settle;
 use crate::grpc::{KEEP_ALIVE_TIMEOUT, MESSAGE_BYTES_MAX, PeerEndpoint, PeerService, WINDOW_BYTES};
 use crate::guard::{Guarded, report};
-use crate::incoming;
+use crate::incoming::{self, Incoming};
 use crate::security::{NODE, OPERATOR, STANDBY, Security, SecurityError};
 use crate::site::SiteService;
 use crate::site_grpc::StandbyService;
@@ -64,6 +65,8 @@ pub struct NodeServices {
     pub site: Option<Arc<dyn SiteService>>,
     /// Time, where the node is a master too.
     pub time: Option<Arc<dyn TimeService>>,
+    /// Serves the connections for [urgent](crate::peer::PeerMessage::is_urgent) messages.
+    pub urgent: Handle,
 }
 
 /// Serves the streams of other nodes, administration, and time where it is given, until `shutdown` is ready. Open
@@ -77,7 +80,7 @@ pub async fn serve_node(
     security: &Security,
     shutdown: impl Future<Output = ()> + Send + 'static,
 ) -> Result<(), ServeError> {
-    let NodeServices { peers, admin, site, time } = services;
+    let NodeServices { peers, admin, site, time, urgent } = services;
     let peer_server = PeerServer::new(PeerService(peers.clone()))
         .max_decoding_message_size(MESSAGE_BYTES_MAX)
         .max_encoding_message_size(MESSAGE_BYTES_MAX);
@@ -95,7 +98,7 @@ pub async fn serve_node(
         .add_service(Guarded { service: admin_server, gate: security.only(&[NODE, OPERATOR]), admin })
         .add_optional_service(site_server)
         .add_optional_service(time.map(|t| TimeMasterServer::new(TimeMasterService(t))));
-    run(router, listener, peers, security, shutdown).await
+    run(router, listener, peers, urgent, security, shutdown).await
 }
 
 /// Serves time alone, until `shutdown` is ready.
@@ -109,13 +112,14 @@ pub async fn serve_time_master(
     shutdown: impl Future<Output = ()> + Send + 'static,
 ) -> Result<(), ServeError> {
     let router = builder().add_service(TimeMasterServer::new(TimeMasterService(time)));
-    run(router, listener, Arc::default(), security, shutdown).await
+    run(router, listener, Arc::default(), Handle::current(), security, shutdown).await
 }
 
 async fn run(
     router: tonic::transport::server::Router,
     listener: Listener,
     peers: Arc<PeerEndpoint>,
+    urgent_runtime: Handle,
     security: &Security,
     shutdown: impl Future<Output = ()> + Send + 'static,
 ) -> Result<(), ServeError> {
@@ -129,11 +133,13 @@ async fn run(
         if security.is_on() {
             // Looked at now, so that a node with bad certificates does not start.
             security.acceptor()?;
-            let incoming = incoming::encrypted(listener, security.clone(), peers);
-            router.serve_with_incoming_shutdown(incoming, stop).await?;
-        } else {
-            router.serve_with_incoming_shutdown(incoming::plain(listener, peers), stop).await?;
         }
+        let Incoming { usual, urgent } =
+            incoming::accept(listener, security.clone(), peers, urgent_runtime.clone());
+        // Ends after the other server, when its stream of connections does.
+        urgent_runtime
+            .spawn(router.clone().serve_with_incoming_shutdown(urgent, std::future::pending::<()>()));
+        router.serve_with_incoming_shutdown(usual, stop).await?;
         Ok(())
     };
     let grace = async {

@@ -7,6 +7,7 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use async_trait::async_trait;
+use meridian_authority::{Authority, Holder};
 use meridian_kernel::Poller;
 use meridian_rpc::admin::{CatalogNews, DrainOptions, Drained, RecoverOptions, *};
 use meridian_rpc::peer::{
@@ -16,6 +17,7 @@ use meridian_rpc::*;
 use meridian_shard::{ClosedTimestamp, LockStatus};
 use meridian_types::{Ballot, ClusterId, ClusterVersion, Gate, GroupId, NodeId, Slot, Timestamp};
 use tokio::net::{TcpListener, TcpStream};
+use tokio::runtime::{Builder, Handle};
 use tokio::sync::mpsc;
 
 #[derive(Debug, PartialEq)]
@@ -133,6 +135,10 @@ struct Node {
 }
 
 async fn start(node: u32, cluster: u128) -> Node {
+    start_with(node, cluster, Security::none(), Handle::current()).await
+}
+
+async fn start_with(node: u32, cluster: u128, security: Security, urgent: Handle) -> Node {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap().to_string();
     let version = Arc::new(ClusterVersion::default());
@@ -143,10 +149,11 @@ async fn start(node: u32, cluster: u128) -> Node {
             region: String::new(),
             incarnation: u64::from(node),
             latency: LatencyTable::none(),
-            security: Security::none(),
+            security: security.clone(),
             version: version.clone(),
         },
-        tokio::runtime::Handle::current(),
+        Handle::current(),
+        urgent.clone(),
     );
     let (sender, events) = mpsc::unbounded_channel();
     let handler = Arc::new(Recorder(sender, false.into()));
@@ -157,11 +164,11 @@ async fn start(node: u32, cluster: u128) -> Node {
     let (stop, stopped) = tokio::sync::oneshot::channel();
     let time: Arc<dyn TimeService> = Arc::new(FixedTime);
     let admin = Arc::new(NoAdmin(Addressee { cluster: ClusterId::new(cluster), node: NodeId::new(node) }));
-    let services = NodeServices { peers: endpoint.clone(), admin, site: None, time: Some(time) };
+    let services = NodeServices { peers: endpoint.clone(), admin, site: None, time: Some(time), urgent };
     tokio::spawn(async move {
         let stop = async move { drop(stopped.await) };
         let listener = meridian_rpc::Listener::new(listener, meridian_rpc::Capacity::new(64, 16));
-        serve_node(listener, services, &Security::none(), stop).await
+        serve_node(listener, services, &security, stop).await
     });
     let address = NodeAddress { node: NodeId::new(node), address, ..NodeAddress::default() };
     Node { transport, endpoint, address, events, handler, version, _stop: stop }
@@ -282,7 +289,7 @@ async fn a_copy_does_not_get_the_beats_of_its_original() {
     }
 }
 
-/// The first bulk data opens the beats' connection, so a beat overtakes only in a later round.
+/// The first beat opens the beats' connection, so a beat overtakes only in a later round.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn from_version_6_on_beats_overtake_bulk_data() {
     let heavy = bulk_data();
@@ -304,6 +311,47 @@ async fn from_version_6_on_beats_overtake_bulk_data() {
             }
         }
         assert_eq!(has_overtaken, gate == Gate::Replication6);
+    }
+}
+
+fn certificates() -> Security {
+    let folder = std::env::temp_dir().join(format!("meridian-streams-{}", std::process::id()));
+    let (authority, own) = Authority::create(&folder, 30).unwrap();
+    let chain = authority.issue(&Holder::Node(vec!["127.0.0.1".into()]), 10).unwrap();
+    let key = chain.with_extension("key");
+    let [authorities, chain, key] = [own, chain, key].map(|path| std::fs::read(path).unwrap());
+    std::fs::remove_dir_all(&folder).unwrap();
+    Security::tls(Credentials { authorities, chain, key, sites: Default::default() }, Default::default())
+}
+
+/// The runtime for bulk data has no thread, so at both ends it stands still outside of its `block_on`.
+#[test]
+fn beats_need_the_thread_of_bulk_data_only_until_their_connection_stands() {
+    for security in [Security::none(), certificates()] {
+        let bulk = Builder::new_current_thread().enable_all().build().unwrap();
+        let urgent = Builder::new_multi_thread().worker_threads(1).enable_all().build().unwrap();
+        let [a, mut b] =
+            [1, 2].map(|node| bulk.block_on(start_with(node, 5, security.clone(), urgent.handle().clone())));
+        [&a, &b].iter().for_each(|node| node.version.learn(Gate::Replication6.version()).unwrap());
+        introduce(&[&a, &b]);
+        bulk.block_on(async {
+            send(&a, 2, message(0)).await;
+            receive(&mut b, 1).await;
+        });
+        let has_passed = (0..300).any(|_| {
+            a.transport.send(NodeId::new(2), PeerMessage::Beat(Default::default())).unwrap();
+            let arrival =
+                async { tokio::time::timeout(Duration::from_millis(100), receive(&mut b, 1)).await };
+            let has_passed = urgent.block_on(arrival).is_ok();
+            if !has_passed {
+                bulk.block_on(async {
+                    receive(&mut b, 1).await;
+                    tokio::time::sleep(Duration::from_millis(10)).await;
+                });
+            }
+            has_passed
+        });
+        assert!(has_passed);
     }
 }
 

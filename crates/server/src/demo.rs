@@ -45,7 +45,7 @@ const DRIFTS_PPM: [i64; 4] = [12, -35, 60, -8];
 const CLOCK_POLICY: meridian_node::ClockPolicy =
     meridian_node::ClockPolicy { follows_jumps: true, shares_source: true, is_inherited: false };
 
-/// Runs a cluster until a signal. Time is told and asked for on the threads of replication: a statement that computes for
+/// Runs a cluster until a signal. Time is told and asked for on the thread of beats: a statement that computes for
 /// long must not make the clocks unsure.
 ///
 /// # Errors
@@ -102,7 +102,7 @@ async fn run(
 ) -> Result<(), ServerError> {
     let shutdown = CancellationToken::new();
     let _ended = shutdown.clone().drop_guard();
-    let replication = &runtimes.replication;
+    let beats = &runtimes.beats;
     crate::otlp::start(options.otlp.as_ref());
     let data = data.expect("either given or a scratch folder");
     let layouts = if options.standby {
@@ -121,7 +121,7 @@ async fn run(
     open_files::shared_by(layouts.iter().map(|layout| layout.nodes).sum());
     let (latency, table_regions) = options.latency.load()?;
     let regions = if options.regions.is_empty() { table_regions } else { options.regions.clone() };
-    let masters = start_masters(replication, &shutdown).await?;
+    let masters = start_masters(beats, &shutdown).await?;
     let time_client =
         |address: &String| Box::new(TimeClient::new(address, Security::none())) as Box<dyn TimeMaster>;
     let mut nodes = Vec::new();
@@ -157,7 +157,7 @@ async fn run(
     let starting = nodes.into_iter().enumerate().map(|(i, (prepared, network))| {
         let oscillator = Oscillator::beside_time_of_day(0, DRIFTS_PPM[i % DRIFTS_PPM.len()]);
         let (disciplined, guard) = {
-            let _entered = replication.enter();
+            let _entered = beats.enter();
             discipline(masters.iter().map(time_client).collect(), oscillator, CLOCK_POLICY)
         };
         guards.push(guard);
@@ -212,15 +212,12 @@ async fn run(
     futures::future::join_all(members.into_iter().map(Member::stop)).await.into_iter().collect()
 }
 
-async fn start_masters(
-    replication: &Handle,
-    shutdown: &CancellationToken,
-) -> Result<Vec<String>, ServerError> {
+async fn start_masters(beats: &Handle, shutdown: &CancellationToken) -> Result<Vec<String>, ServerError> {
     let mut addresses = Vec::new();
     for seed in 0..MASTERS {
         let listen = SocketAddr::from((Ipv4Addr::LOCALHOST, 0));
         let failed = |error| ServerError::Listen { what: "time", address: listen, error };
-        let bound = replication.spawn(TcpListener::bind(listen)).await;
+        let bound = beats.spawn(TcpListener::bind(listen)).await;
         let listener = bound.expect("binding a port does not panic").map_err(failed)?;
         addresses.push(listener.local_addr().map_err(failed)?.to_string());
         let listener = Listener::new(listener, open_files::ports().nodes.clone());
@@ -235,7 +232,7 @@ async fn start_masters(
         };
         let shutdown = shutdown.clone();
         // Ends with the shutdown.
-        replication.spawn(async move {
+        beats.spawn(async move {
             if let Err(error) = run_master(listener, &options, &Security::none(), shutdown).await {
                 tracing::error!(%error, "a time master ended");
             }
@@ -292,6 +289,7 @@ async fn prepare(
             admin: admin.clone(),
             site: Some(site.clone()),
             time: None,
+            urgent: Handle::current(),
         };
         let end = shutdown.clone().cancelled_owned();
         tokio::spawn(async move { serve_node(listener, services, &Security::none(), end).await });

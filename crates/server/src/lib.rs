@@ -88,9 +88,10 @@ pub use upgrade::upgrade_check;
 /// The threads that a node has beside its caller's, which serve statements.
 #[derive(Clone, Debug)]
 pub struct Runtimes {
-    /// For what other nodes and time masters send, so that a statement which computes for long holds up no lease and no
-    /// vote.
+    /// For what other nodes send, so that a statement which computes for long holds up no vote.
     pub replication: Handle,
+    /// For beats and the polls of clocks, so that bulk data holds up no lease.
+    pub beats: Handle,
     /// For the jobs of schema changes, which nobody is to notice. These threads [`give_way`].
     pub jobs: Handle,
     /// For statements that have computed for long, so that others of the node need not wait for them. These threads

@@ -165,7 +165,7 @@ async fn run(
     http: http::EarlyPort,
     stop: CancellationToken,
 ) -> Result<(), ServerError> {
-    let replication = &runtimes.replication;
+    let Runtimes { replication, beats, .. } = runtimes;
     let shutdown = CancellationToken::new();
     let _ended = shutdown.clone().drop_guard();
     crate::otlp::start(options.otlp.as_ref());
@@ -199,8 +199,13 @@ async fn run(
     let ready = Arc::new(AtomicBool::new(false));
     let site = SiteHost::new(peers.clone(), security.clone(), ready.clone());
     // Both end with the shutdown.
-    let services =
-        NodeServices { peers: endpoint.clone(), admin: admin.clone(), site: Some(site.clone()), time: None };
+    let services = NodeServices {
+        peers: endpoint.clone(),
+        admin: admin.clone(),
+        site: Some(site.clone()),
+        time: None,
+        urgent: beats.clone(),
+    };
     let (serving, end) = (security.clone(), shutdown.clone().cancelled_owned());
     let rpc_server = replication.spawn(async move { serve_node(rpc, services, &serving, end).await });
     let pages = Pages::new(peers.clone(), site.clone(), &folder, ready.clone(), logins);
@@ -208,7 +213,7 @@ async fn run(
     admin.pages.get_or_init(|| Arc::downgrade(&pages));
     let http_server = tokio::spawn(http::serve(http, pages, shutdown.clone()));
     let (clock, _discipline) = {
-        let _entered = replication.enter();
+        let _entered = beats.enter();
         clocks::start(&options.clock, options.follows_clock_jumps, &security)
     };
     meridian_loops::spawn_permanent(
@@ -237,7 +242,7 @@ async fn run(
         security,
         version: folder.version.clone(),
     };
-    let transport = GrpcTransport::new(config, replication.clone());
+    let transport = GrpcTransport::new(config, replication.clone(), beats.clone());
     transport.limit_tunnels(crate::open_files::tunnels());
     endpoint.set(transport.clone());
     let transport: Arc<dyn Transport> = transport;

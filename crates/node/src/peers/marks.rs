@@ -297,8 +297,12 @@ impl Peers {
         if self.bugs.has(Planted::TrustFolder) {
             return messages.into_iter().for_each(heed);
         }
+        // Urgent messages have another thread. If that released the held calls, later ones could overtake them.
+        let releases = !messages.iter().all(PeerMessage::is_urgent);
         self.marks.admit(from, messages).into_iter().for_each(&mut heed);
-        self.marks.released(from).into_iter().for_each(heed);
+        if releases {
+            self.marks.released(from).into_iter().for_each(heed);
+        }
         self.ask_for_agreement(from);
     }
 

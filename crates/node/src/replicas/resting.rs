@@ -77,6 +77,9 @@ pub(crate) enum Rest {
 
 /// The lists of a node.
 pub(crate) struct Resting {
+    /// Held for the whole of a beat or an answer, and locked before any cell. Two threads deliver them while their
+    /// connection changes, and a beat must not count for a group that the one before it is still taking out.
+    hearing: Mutex<()>,
     leading: Mutex<Leading>,
     following: Mutex<Following>,
     /// A part of `leading`, and locked after it.
@@ -88,6 +91,7 @@ pub(crate) struct Resting {
 impl Resting {
     pub(crate) fn new(first_stream: u64) -> Self {
         Resting {
+            hearing: Mutex::default(),
             leading: Mutex::new(Leading::new(limits::LEASE, first_stream)),
             following: Mutex::default(),
             sleepers: Mutex::default(),
@@ -286,6 +290,7 @@ impl Replicas {
     }
 
     pub(crate) fn on_beat(&self, host: &impl Parts, from: NodeId, beat: &Beat) {
+        let _hearing = self.resting.hearing.lock();
         self.clock.feed(ClockInput::Heard { from, report: beat.clock });
         self.disk.rooms().hear(from, beat.room);
         if host.has(Planted::IgnorePeersDisks) {
@@ -337,6 +342,7 @@ impl Replicas {
     }
 
     pub(crate) fn on_beat_answer(&self, host: &impl Parts, from: NodeId, answer: &BeatAnswer) {
+        let _hearing = self.resting.hearing.lock();
         self.peers.round_trips().note_answer(from, answer, self.clock.mono());
         let settled = self.resting.leading.lock().answer(from, answer);
         self.resting.beats.fetch_add(1, Ordering::Release);

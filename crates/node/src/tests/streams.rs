@@ -124,12 +124,18 @@ impl Remote {
                 security: Security::none(),
                 version: Default::default(),
             },
-            tokio::runtime::Handle::current(),
+            self.runtime.handle().clone(),
+            self.runtime.handle().clone(),
         );
         let endpoint = Arc::new(PeerEndpoint::default());
         endpoint.set(transport.clone());
-        let services =
-            NodeServices { peers: endpoint, admin: Arc::new(NoAdmin(node_id(i))), site: None, time: None };
+        let services = NodeServices {
+            peers: endpoint,
+            admin: Arc::new(NoAdmin(node_id(i))),
+            site: None,
+            time: None,
+            urgent: self.runtime.handle().clone(),
+        };
         self.runtime.spawn(async move {
             let listener = meridian_rpc::Listener::new(listener, meridian_rpc::Capacity::new(64, 16));
             serve_node(listener, services, &Security::none(), std::future::pending()).await

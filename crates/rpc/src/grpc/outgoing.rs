@@ -1,5 +1,5 @@
 //! The streams to one peer: a main one that always stands, one for snapshots while there are any, and one for urgent
-//! messages once the main one has carried bulk data.
+//! messages. That one has a runtime of its own at both ends, since the others keep their thread busy with bulk data.
 //!
 //! ```text
 //!   dialling --connected, Hello--> streaming --broken or closed--> backing off --> dialling
@@ -19,7 +19,7 @@ use meridian_types::NodeId;
 use parking_lot::Mutex;
 use tokio::sync::{Notify, watch};
 use tokio::time::{Sleep, sleep, timeout};
-use tonic::transport::Channel;
+use tonic::transport::{Channel, Endpoint};
 use tonic::{Code, Status, Streaming};
 
 use super::probing::StreamSocket;
@@ -64,6 +64,8 @@ pub(super) struct Route {
     urgent: Arc<SendQueue>,
     /// True once the peer has answered the urgent stream, and until the main one ends.
     has_urgent: AtomicBool,
+    /// Tells that the main stream has been given an urgent message.
+    urgency: Notify,
     /// Tells that the main stream has been given bulk data.
     bulk: Notify,
     snapshots: Arc<SendQueue>,
@@ -99,6 +101,7 @@ impl Route {
             socket: Arc::default(),
             urgent: delayed(),
             has_urgent: AtomicBool::new(false),
+            urgency: Notify::new(),
             bulk: Notify::new(),
             snapshots: delayed(),
             snapshots_used: Mutex::default(),
@@ -180,7 +183,7 @@ impl Route {
             tokio::select! {
                 biased;
                 ended = end_of(answers) => ended,
-                () = self.stream_urgent(via) => Ok(()),
+                ended = self.stream_urgent(via) => ended,
             }
         });
         if let Ok(ended) = timeout(ADMITTED_AFTER, &mut ending).await {
@@ -192,8 +195,11 @@ impl Route {
 
     /// Queues a message for the stream that suits it. Needs `Gate::Replication6`.
     pub(super) fn send(&self, message: PeerMessage) -> Result<(), SendError> {
-        if message.is_urgent() && self.has_urgent.load(Ordering::Acquire) {
-            return self.urgent.push(message);
+        if message.is_urgent() {
+            if self.has_urgent.load(Ordering::Acquire) {
+                return self.urgent.push(message);
+            }
+            self.urgency.notify_one();
         }
         if message.weight() > BULK_BYTES {
             self.bulk.notify_one();
@@ -201,12 +207,14 @@ impl Route {
         self.queue.push(message)
     }
 
-    /// Opens the urgent stream after the first bulk data, and returns when it breaks. The main stream then ends too,
-    /// because it has no beats by which to notice a lost machine.
+    /// Opens the urgent stream after the first urgent message, and returns when it breaks. The main stream then ends
+    /// too, because it has no beats by which to notice a lost machine.
     ///
     /// The urgent stream is never given up, because a beat that overtakes another wakes the resting groups.
-    async fn stream_urgent(&self, via: Option<NodeId>) {
-        self.bulk.notified().await;
+    async fn stream_urgent(&self, via: Option<NodeId>) -> Result<(), DialError> {
+        // A third node carries few tunnels, so a detour gets this one only beside bulk data.
+        let need = if via.is_some() { &self.bulk } else { &self.urgency };
+        need.notified().await;
         let answers = loop {
             match self.open_urgent(via).await {
                 Ok(answers) => break answers,
@@ -218,13 +226,17 @@ impl Route {
             sleep(URGENT_PAUSE).await;
         };
         self.has_urgent.store(true, Ordering::Release);
-        // The peer tells a refusal on the main stream too.
-        end_of(answers).await.ok();
+        end_of(answers).await
     }
 
     async fn open_urgent(&self, via: Option<NodeId>) -> Result<Streaming<proto::Frame>, DialError> {
         let socket = Arc::new(StreamSocket::default());
-        let (channel, hello) = self.dial(via, Some(&socket)).await?;
+        let (endpoint, connector, hello) = self.prepare_dial(via, Some(&socket))?;
+        let runtime = self.transport.upgrade().ok_or_else(stopped)?.urgent_runtime.clone();
+        // The socket and the tasks of a connection stay with the runtime that has dialled it.
+        let dialling =
+            runtime.spawn(async move { endpoint.connect_with_connector(connector.urgent()).await });
+        let channel = dialling.await.map_err(|_| stopped())??;
         let answers = self.open_aside(channel, hello, &self.urgent, self.urgent.open()).await?;
         self.socket.take_from(&socket);
         Ok(answers)
@@ -277,15 +289,22 @@ impl Route {
         via: Option<NodeId>,
         watcher: Option<&Arc<StreamSocket>>,
     ) -> Result<(Channel, proto::Hello), DialError> {
-        let transport =
-            self.transport.upgrade().ok_or_else(|| Status::unavailable("this node has stopped"))?;
+        let (endpoint, connector, hello) = self.prepare_dial(via, watcher)?;
+        Ok((endpoint.connect_with_connector(connector).await?, hello))
+    }
+
+    fn prepare_dial(
+        &self,
+        via: Option<NodeId>,
+        watcher: Option<&Arc<StreamSocket>>,
+    ) -> Result<(Endpoint, Connector, proto::Hello), DialError> {
+        let transport = self.transport.upgrade().ok_or_else(stopped)?;
         let (security, hello) = (&transport.config.security, transport.hello(self.peer));
         let detour = via.map(|via| Detour { transport: self.transport.clone(), via, to: self.peer });
         let connector = Connector::new(security, detour).watched_by(watcher);
         let endpoint =
             endpoint(&self.address, security)?.http2_keep_alive_interval(transport.ping_interval());
-        drop(transport);
-        Ok((endpoint.connect_with_connector(connector).await?, hello))
+        Ok((endpoint, connector, hello))
     }
 
     /// Begins a stream. Returns the process that answers, and its side of the stream.
@@ -321,6 +340,10 @@ impl Route {
         }
         Ok(answers)
     }
+}
+
+fn stopped() -> Status {
+    Status::unavailable("this node has stopped")
 }
 
 /// The peer's side carries nothing but a refusal. Its end is the end of the stream.

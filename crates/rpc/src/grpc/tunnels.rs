@@ -19,6 +19,7 @@ use hyper_util::rt::TokioIo;
 use meridian_revocation::Revocable;
 use meridian_types::NodeId;
 use socket2::SockRef;
+use tokio::io::AsyncWriteExt;
 use tokio::net::TcpStream;
 use tokio_rustls::client::TlsStream;
 use tokio_util::either::Either;
@@ -27,9 +28,9 @@ use tonic::transport::Uri;
 
 use super::links::handshake::{self, Purpose, Socket};
 use super::probing::StreamSocket;
-use super::{CONNECT_TIMEOUT, GrpcTransport, UNACKNOWLEDGED};
+use super::{CONNECT_TIMEOUT, GrpcTransport, UNACKNOWLEDGED, URGENT_MAGIC};
 use crate::dial;
-use crate::security::{GRPC_PROTOCOL, Security};
+use crate::security::{GRPC_PROTOCOL, Security, URGENT_PROTOCOL};
 
 /// A pair of nodes needs four: a stream and a connection for administration in each direction. Snapshots take one more,
 /// and so do beats beside bulk data.
@@ -102,15 +103,21 @@ pub(crate) struct Connector {
     detour: Option<Detour>,
     /// Gets the socket of a direct connection.
     socket: Option<Arc<StreamSocket>>,
+    is_urgent: bool,
 }
 
 impl Connector {
     pub(crate) fn new(security: &Security, detour: Option<Detour>) -> Connector {
-        Connector { security: security.clone(), detour, socket: None }
+        Connector { security: security.clone(), detour, socket: None, is_urgent: false }
     }
 
     pub(super) fn watched_by(self, socket: Option<&Arc<StreamSocket>>) -> Connector {
         Connector { socket: socket.cloned(), ..self }
+    }
+
+    /// Tells the peer that the connections are for urgent messages, so that it serves them apart from the others.
+    pub(super) fn urgent(self) -> Connector {
+        Connector { is_urgent: true, ..self }
     }
 }
 
@@ -125,8 +132,9 @@ impl Service<Uri> for Connector {
 
     fn call(&mut self, uri: Uri) -> Self::Future {
         let (security, detour, socket) = (self.security.clone(), self.detour.clone(), self.socket.clone());
+        let is_urgent = self.is_urgent;
         Box::pin(async move {
-            let stream = match detour {
+            let mut stream = match detour {
                 Some(detour) => in_time(detour.dial(), "the detour").await?,
                 None => {
                     let address = uri.authority().map_or("", |authority| authority.as_str());
@@ -139,9 +147,13 @@ impl Service<Uri> for Connector {
                 }
             };
             if !security.is_on() {
+                if is_urgent {
+                    stream.write_u8(URGENT_MAGIC).await?;
+                }
                 return Ok(TokioIo::new(Either::Left(stream)));
             }
-            let handshake = security.connect(stream, uri.host().unwrap_or_default(), GRPC_PROTOCOL, 0);
+            let protocol = if is_urgent { URGENT_PROTOCOL } else { GRPC_PROTOCOL };
+            let handshake = security.connect(stream, uri.host().unwrap_or_default(), protocol, 0);
             let stream = in_time(handshake, "the TLS handshake").await?;
             let watch = security.revocations().watch(stream.get_ref().1.peer_certificates());
             Ok(TokioIo::new(Either::Right(Box::new(Revocable::new(stream, watch)))))

@@ -280,7 +280,13 @@ async fn a_member_moves_only_by_its_own_word_when_it_has_left_and_shares_the_his
     original.take_bootstrap(BootstrapRequest { node: two, ..request.clone() }).unwrap();
     admin.take_bootstrap(request).unwrap();
     let (listener, stop) = (Listener::new(listener, Capacity::new(8, 8)), CancellationToken::new());
-    let services = NodeServices { peers: Arc::default(), admin: original.clone(), site: None, time: None };
+    let services = NodeServices {
+        peers: Arc::default(),
+        admin: original.clone(),
+        site: None,
+        time: None,
+        urgent: tokio::runtime::Handle::current(),
+    };
     let end = stop.clone().cancelled_owned();
     let serving = tokio::spawn(async move { serve_node(listener, services, &Security::none(), end).await });
 

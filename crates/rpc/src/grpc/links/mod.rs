@@ -4,7 +4,8 @@
 //! |---|---|---|
 //! | Paxos, closed timestamps | a *log link* for each turn of the node that has more | one turn at each end |
 //! | a loop's calls, draws and answers | one *call link* from it to each peer | that loop, and a loop of the peer |
-//! | all others | the gRPC stream | the threads of replication |
+//! | beats, clock polls | a gRPC stream of their own | the thread of beats |
+//! | all others | the gRPC stream | the thread of replication |
 //!
 //! A link is dialled when it is first wanted. Until it stands, and below [`Gate::Replication3`], its messages take the
 //! stream. The dialler closes an idle link, so that links and their probes grow with the work and not with the nodes.
