@@ -132,3 +132,19 @@ async fn a_stall_of_all_disks_makes_no_node_give_up_a_lease() {
     updated.unwrap();
     assert_eq!(cluster.metric(0, "meridian_leases_given_up_total"), Some(0));
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_node_answers_probes_while_it_opens_its_data() {
+    let library = package_folder().join("tests/faults/hanging.c");
+    let mut cluster = Cluster::start_preloaded("hanging-start", &library).await;
+    cluster.kill(0);
+    hang(&cluster, 's', &cluster.folder(0));
+    cluster.restart(0);
+    eventually("the node is alive", PATIENCE, || async {
+        cluster.http(0, "/healthz").is_some_and(|page| page.ends_with("\r\n\r\nok\n"))
+    })
+    .await;
+    assert_eq!(cluster.readiness(0), "the node is opening its data");
+    heal(&cluster);
+    eventually("the node is ready", PATIENCE, || async { cluster.readiness(0) == "ready" }).await;
+}
