@@ -29,7 +29,7 @@ request() { curl -sS --fail-with-body --noproxy '*' "$@"; }
 expect() { [ "$1" = "$2" ] && [ -n "$1" ] || { echo "expected '$1', found '$2'" >&2; return 1; }; }
 fails_with() { # words, a command that must fail
     if ("${@:2}") >said 2>&1; then echo "it succeeds: ${*:2}" >&2; return 1; fi
-    grep -qF "$1" said || { cat said >&2; return 1; }
+    grep -qF -- "$1" said || { cat said >&2; return 1; }
 }
 patiently() {
     for _ in $(seq 360); do "$@" >/dev/null 2>&1 && return; sleep 0.5; done
