@@ -7,7 +7,8 @@ at_machine() { echo "host=10.0.0.$1 ${cluster#* }"; }
 begin_workload() { # name, clients
     local urls=() n
     for n in "${machines[@]}"; do urls+=(--url "$(at_machine "$n")"); done
-    meridian workload init "$1" "${urls[@]}"
+    # A saturated guest answers so late that its clock is unsure at times.
+    patiently meridian workload init "$1" "${urls[@]}"
     : >"$1.log"
     guest near sh -c 'echo $$ >"$0.pid" && exec "$@"' "$1" "$program" workload run "$1" "${urls[@]}" --clients "$2" \
         --seed $SECONDS --duration 7200s --limit 40s --history "$1.edn" &>>"$1.log" &
