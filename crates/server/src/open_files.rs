@@ -56,7 +56,8 @@ impl Shares {
         let own = (limit / 16).clamp(OTHERS_MIN, OTHERS_MAX).max(OTHERS_PER_CORE * cores);
         let logins = (limit / 128).clamp(16, 1_024);
         let http = (limit / 64).clamp(16, 1_024);
-        let of_nodes = (limit / 32).min(8_192).max(32 + 8 * nodes);
+        // Nodes in one process accept two streams from each other.
+        let of_nodes = (limit / 32).min(8_192).max(32 + 8 * nodes + 2 * nodes * (nodes - 1));
         let sessions = limit.saturating_sub(limit / 8 * 3 + own + logins + http + of_nodes + RESERVED as u64);
         Shares { sessions: sessions.clamp(1, SESSIONS_MAX as u64 * nodes), logins, http, nodes: of_nodes }
     }
@@ -169,6 +170,11 @@ mod tests {
             let Shares { sessions, logins, http, nodes: of_nodes } = Shares::of(limit, nodes, 4);
             assert!(sessions + RESERVED as u64 + logins + http + of_nodes + OTHERS_MIN <= limit / 8 * 5);
         }
+    }
+
+    #[test]
+    fn nine_nodes_in_one_process_have_room_for_their_streams() {
+        assert!(Shares::of(1_024, 9, 4).nodes / 4 * 3 > 2 * 9 * 8);
     }
 
     #[test]

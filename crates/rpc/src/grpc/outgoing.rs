@@ -59,9 +59,9 @@ pub(super) struct Route {
     peer: NodeId,
     pub(super) address: String,
     pub(super) queue: Arc<SendQueue>,
-    /// The socket that carries the beats, and so always has traffic.
     pub(super) socket: Arc<StreamSocket>,
     urgent: Arc<SendQueue>,
+    pub(super) urgent_socket: Arc<StreamSocket>,
     /// True once the peer has answered the urgent stream, and until the main one ends.
     has_urgent: AtomicBool,
     /// Tells that the main stream has been given an urgent message.
@@ -100,6 +100,7 @@ impl Route {
             queue: delayed(),
             socket: Arc::default(),
             urgent: delayed(),
+            urgent_socket: Arc::default(),
             has_urgent: AtomicBool::new(false),
             urgency: Notify::new(),
             bulk: Notify::new(),
@@ -147,6 +148,7 @@ impl Route {
             };
             self.is_up.store(false, Ordering::Release);
             self.socket.release();
+            self.urgent_socket.release();
             self.has_urgent.store(false, Ordering::Release);
             self.urgent.close();
             let Some(streamed) = streamed else { return };
@@ -223,6 +225,7 @@ impl Route {
                 }
             }
             self.urgent.close();
+            self.urgent_socket.release();
             sleep(URGENT_PAUSE).await;
         };
         self.has_urgent.store(true, Ordering::Release);
@@ -230,16 +233,13 @@ impl Route {
     }
 
     async fn open_urgent(&self, via: Option<NodeId>) -> Result<Streaming<proto::Frame>, DialError> {
-        let socket = Arc::new(StreamSocket::default());
-        let (endpoint, connector, hello) = self.prepare_dial(via, Some(&socket))?;
+        let (endpoint, connector, hello) = self.prepare_dial(via, Some(&self.urgent_socket))?;
         let runtime = self.transport.upgrade().ok_or_else(stopped)?.urgent_runtime.clone();
         // The socket and the tasks of a connection stay with the runtime that has dialled it.
         let dialling =
             runtime.spawn(async move { endpoint.connect_with_connector(connector.urgent()).await });
         let channel = dialling.await.map_err(|_| stopped())??;
-        let answers = self.open_aside(channel, hello, &self.urgent, self.urgent.open()).await?;
-        self.socket.take_from(&socket);
-        Ok(answers)
+        Ok(self.open_aside(channel, hello, &self.urgent, self.urgent.open()).await?)
     }
 
     /// Queues an offer or a chunk. They take a connection of their own, where they hold up no call and no answer.

@@ -26,6 +26,7 @@ use tokio::time::{Instant, timeout};
 
 use super::GrpcTransport;
 use super::links::handshake::{self, Purpose, Socket};
+use super::outgoing::Route;
 use crate::probes::{LinkReport, Probed, Prober};
 use crate::wire::proto;
 
@@ -77,7 +78,9 @@ impl Prober for GrpcTransport {
     }
 
     fn has_resent(&self, peer: NodeId) -> bool {
-        self.ways.read().get(&peer).is_some_and(|way| way.route.socket.has_resent())
+        // Both are asked, so that each forgets what it has counted.
+        let has_resent = |route: &Route| route.socket.has_resent() | route.urgent_socket.has_resent();
+        self.ways.read().get(&peer).is_some_and(|way| has_resent(&way.route))
     }
 
     fn set_detour(&self, peer: NodeId, via: Option<NodeId>) {
@@ -95,12 +98,6 @@ impl StreamSocket {
     pub(super) fn watch(&self, stream: &TcpStream) {
         // Without a spare file the link is still probed, and loss is found a little later.
         *self.0.lock() = stream.as_fd().try_clone_to_owned().ok().map(|socket| (socket, 0));
-    }
-
-    /// Watches the other's socket in place of its own.
-    pub(super) fn take_from(&self, other: &StreamSocket) {
-        let socket = other.0.lock().take();
-        *self.0.lock() = socket;
     }
 
     /// Must follow the stream's end, because the copy keeps the connection open.
