@@ -61,6 +61,24 @@ fn a_leader_gives_way_to_voters_that_are_only_less_short_of_room() {
 }
 
 #[test]
+fn a_hand_over_to_a_full_node_that_lags_leaves_the_shard_a_leader() {
+    let mut cluster = cluster();
+    cluster.commit(0, GROUP, &[write("k", "x")]);
+    let leader = cluster.leader(GROUP);
+    let full = (leader + 1) % 3;
+    set_room(&cluster, full, Room::Full);
+    let deletion = || vec![Write { key: key("k"), value: None }];
+    eventually("a deletion is taken", || try_commit(&mut cluster, deletion()).ok());
+    let cell = cluster.node(full).inner.replicas.cells().get(GROUP).unwrap();
+    eventually("the full node gives way", || cell.core.lock().replica.gives_way().then_some(()));
+    // The leader may refuse this. Either way somebody must lead afterwards.
+    let request = Request::TransferLeader { to: node_id(full) };
+    block_on(cluster.node(0).call(node_id(leader), GROUP, request)).ok();
+    eventually("another deletion is taken", || try_commit(&mut cluster, deletion()).ok());
+    assert_ne!(cluster.leader(GROUP), full);
+}
+
+#[test]
 fn without_room_anywhere_new_rows_are_refused_and_deletions_pass() {
     let mut cluster = cluster();
     cluster.commit(0, GROUP, &[write("k", "x")]);
