@@ -45,7 +45,9 @@ fn a_command_ends_in_silence_when_its_reader_has_left() {
     for args in [&["version"][..], &["check", "/dev/null"][..]] {
         let (reader, writer) = std::io::pipe().unwrap();
         drop(reader);
-        let out = Command::new(meridian_binary()).args(args).stdout(writer).output().unwrap();
+        let mut command = Command::new(meridian_binary());
+        // A process under variants warns of them.
+        let out = command.env_remove("MERIDIAN_VARIANTS").args(args).stdout(writer).output().unwrap();
         assert_eq!(String::from_utf8_lossy(&out.stderr), "", "{args:?}");
     }
 }
