@@ -36,7 +36,7 @@ pub(crate) struct Leading {
     pub(crate) settings: Arc<ClusterSettings>,
 }
 
-/// What one look has found out, so that it asks once for all shards.
+/// The findings of one look, so that it asks once for all shards.
 struct Look {
     at: Timestamp,
     /// The work of all leaders here.

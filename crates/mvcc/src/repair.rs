@@ -65,7 +65,7 @@ pub(crate) fn repair(
     Ok(Some((span, rows)))
 }
 
-/// What a repaired page has in place of the old one's marked slots.
+/// The new contents of a page's marked slots.
 struct Renewed {
     replacements: Vec<Replacement>,
     since: Since,

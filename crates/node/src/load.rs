@@ -28,7 +28,7 @@ const WINDOW: usize = 10;
 pub(crate) struct LogWaits {
     /// The time of the quickest write so far, which is the price of a sync at any load.
     quickest: Option<Duration>,
-    /// What large writes have taken beyond that, since the last look.
+    /// The time that large writes have taken beyond the quickest, since the last look.
     waited: Duration,
     looked_at: Timestamp,
 }

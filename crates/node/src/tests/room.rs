@@ -71,7 +71,7 @@ fn a_hand_over_to_a_full_node_that_lags_leaves_the_shard_a_leader() {
     eventually("a deletion is taken", || try_commit(&mut cluster, deletion()).ok());
     let cell = cluster.node(full).inner.replicas.cells().get(GROUP).unwrap();
     eventually("the full node gives way", || cell.core.lock().replica.gives_way().then_some(()));
-    // The leader may refuse this. Either way somebody must lead afterwards.
+    // The leader may refuse this. Either way a node with room must lead afterwards.
     let request = Request::TransferLeader { to: node_id(full) };
     block_on(cluster.node(0).call(node_id(leader), GROUP, request)).ok();
     eventually("another deletion is taken", || try_commit(&mut cluster, deletion()).ok());
