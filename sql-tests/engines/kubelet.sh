@@ -55,7 +55,7 @@ install_chart() {
         'SELECT count(*) = 3 FROM meridian.nodes WHERE is_live'
     fails_with 'encrypted connections only' sql "host=$address $root_at sslmode=disable" -w -c 'SELECT 1'
     fails_with 'no password supplied' sql "host=$address $root_at sslmode=require" -w -c 'SELECT 1'
-    kubectl exec meridian-0 -- meridian status >status.log
+    patiently kubectl exec meridian-0 -- meridian status
 }
 
 rolling_update() {
