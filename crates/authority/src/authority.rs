@@ -11,7 +11,7 @@ use x509_parser::der_parser::asn1_rs::Tag;
 use x509_parser::extensions::ParsedExtension;
 use x509_parser::x509::X509Name;
 
-use crate::certificate::{parameters, parse};
+use crate::certificate::{parameters, parse, read_first};
 use crate::files::{self, Access, REPLACED, named, pem};
 use crate::{AUTHORITY_DAYS, Holder, Result, unusable};
 
@@ -89,7 +89,7 @@ impl Authority {
     /// each machine, under its first name. Returns the new certificates.
     ///
     /// # Errors
-    /// A name is of no use, and then nothing is written; or a file can't be written.
+    /// A name is of no use or is that of a revoked machine, and then nothing is written; or a file can't be written.
     pub fn equip(folder: &Path, machines: &[Vec<String>], days: u32) -> Result<Vec<PathBuf>> {
         machines.iter().try_for_each(|hosts| Holder::Node(hosts.clone()).check())?;
         let (authority, mut made) = if folder.join(CERTIFICATE).exists() {
@@ -97,6 +97,7 @@ impl Authority {
         } else {
             Authority::create(folder, AUTHORITY_DAYS).map(|(authority, path)| (authority, vec![path]))?
         };
+        authority.refuse_revoked(machines)?;
         let operator = Holder::Client("root".to_owned());
         if !named(folder, &operator.stem(), "crt").exists() {
             made.push(authority.issue(&operator, days)?);
@@ -109,6 +110,20 @@ impl Authority {
             authority.share_trust(&own)?;
         }
         Ok(made)
+    }
+
+    /// A machine's folder goes by the name that once came first, so each of its present names is looked up.
+    fn refuse_revoked(&self, machines: &[Vec<String>]) -> Result<()> {
+        let revoked = self.lists()?.revoked;
+        for host in machines.iter().flatten() {
+            let path = self.folder.join(host).join("node.crt");
+            let Ok(der) = read_first(&path) else { continue };
+            if parse(&path, &der).is_ok_and(|node| revoked.contains_key(&node.serial.to_bytes_be())) {
+                let detail = "it is revoked: leave this machine out, or remove its folder to admit it again";
+                return Err(unusable(&path, detail));
+            }
+        }
+        Ok(())
     }
 
     /// Copies the trusted authorities and their revocation lists into a machine's folder.

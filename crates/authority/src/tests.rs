@@ -112,6 +112,22 @@ fn a_machine_that_has_got_another_name_keeps_its_predecessors() {
 }
 
 #[test]
+fn a_revoked_machine_gets_no_certificate_until_its_folder_is_removed() {
+    let dir = Scratch::new("revoked-machine");
+    Authority::equip(&dir.0, &machines(&["one,10.0.0.1"]), 1).unwrap();
+    let revoked = dir.read("one/node.crt");
+    Authority::open(&dir.0).unwrap().revoke(&[dir.0.join("one/node.crt")], 30).unwrap();
+    for hosts in ["one", "one,10.0.0.1", "one,10.0.0.1,db", "10.0.0.1,one"] {
+        let error = Authority::equip(&dir.0, &machines(&["two", hosts]), 1).unwrap_err().to_string();
+        assert!(error.contains("one/node.crt: it is revoked"), "{error}");
+    }
+    assert!(dir.read("one/node.crt") == revoked && !dir.0.join("two").exists());
+    Authority::equip(&dir.0, &machines(&["two"]), 1).unwrap();
+    fs::remove_dir_all(dir.0.join("one")).unwrap();
+    assert_eq!(Authority::equip(&dir.0, &machines(&["one"]), 1).unwrap(), [dir.0.join("one/node.crt")]);
+}
+
+#[test]
 fn all_holders_in_one_file_are_revoked() {
     let dir = Scratch::new("bundle");
     let (authority, _) = Authority::create(&dir.0, 30).unwrap();
