@@ -9,9 +9,10 @@ use rcgen::{
 use x509_parser::certificate::X509Certificate;
 use x509_parser::der_parser::asn1_rs::Tag;
 use x509_parser::extensions::ParsedExtension;
+use x509_parser::time::ASN1Time;
 use x509_parser::x509::X509Name;
 
-use crate::certificate::{parameters, parse, read_first};
+use crate::certificate::{in_days, parameters, parse, read_first};
 use crate::files::{self, Access, REPLACED, named, pem};
 use crate::{AUTHORITY_DAYS, Holder, Result, unusable};
 
@@ -27,6 +28,8 @@ pub struct Authority {
     pub(crate) key_id: Option<Vec<u8>>,
     /// Its name in DER.
     subject: Vec<u8>,
+    /// The end of its certificate.
+    end: ASN1Time,
 }
 
 impl Authority {
@@ -65,31 +68,47 @@ impl Authority {
         let key = KeyPair::try_from(&key).map_err(|_| {
             unusable(&key_path, "it is no key of RSA, Ed25519, P-256 or P-384 in the form PKCS #8")
         })?;
-        for der in meridian_tls::pem::read_certificates(&path).map_err(|error| unusable(&path, error))? {
-            let certificate = parse(&path, &der)?;
-            if *certificate.public_key().subject_public_key.data != *key.public_key_raw() {
-                continue;
-            }
-            let (key_id, mut parameters) = (key_id(&certificate), CertificateParams::default());
-            parameters.distinguished_name = distinguished_name(certificate.subject()).unwrap_or_default();
-            parameters.key_identifier_method =
-                key_id.clone().map_or(KeyIdMethod::Sha256, KeyIdMethod::PreSpecified);
-            let subject = certificate.subject().as_raw().to_vec();
-            return Ok(Authority {
-                folder: folder.to_owned(),
-                issuer: Issuer::new(parameters, key),
-                key_id,
-                subject,
-            });
+        let all = meridian_tls::pem::read_certificates(&path).map_err(|error| unusable(&path, error))?;
+        let mut own = all.iter().map(|der| parse(&path, der)).collect::<Result<Vec<_>>>()?;
+        own.retain(|certificate| *certificate.public_key().subject_public_key.data == *key.public_key_raw());
+        // Other tools can prolong an authority by a second certificate for its key.
+        let Some(certificate) = own.iter().max_by_key(|certificate| certificate.validity().not_after) else {
+            return Err(unusable(&key_path, "it belongs to no authority of ca.crt"));
+        };
+        let (key_id, mut parameters) = (key_id(certificate), CertificateParams::default());
+        parameters.distinguished_name = distinguished_name(certificate.subject()).unwrap_or_default();
+        parameters.key_identifier_method =
+            key_id.clone().map_or(KeyIdMethod::Sha256, KeyIdMethod::PreSpecified);
+        Ok(Authority {
+            folder: folder.to_owned(),
+            issuer: Issuer::new(parameters, key),
+            key_id,
+            subject: certificate.subject().as_raw().to_vec(),
+            end: certificate.validity().not_after,
+        })
+    }
+
+    /// An expired authority issues nothing. It still revokes, because nodes do not check the dates of a trusted one.
+    ///
+    /// # Errors
+    /// The authority has expired.
+    pub fn check_expiry(&self) -> Result<()> {
+        if in_days(0).timestamp() < self.end.timestamp() {
+            return Ok(());
         }
-        Err(unusable(&key_path, "it belongs to no authority of ca.crt"))
+        let detail = format!(
+            "the authority expired on {}, so SQL clients refuse all that it signs: make a new one in another folder",
+            self.end.to_datetime().date()
+        );
+        Err(unusable(&self.folder.join(CERTIFICATE), detail))
     }
 
     /// Makes all that a cluster needs and the folder lacks: the authority, the operator's certificate, and a folder for
     /// each machine, under its first name. Returns the new certificates.
     ///
     /// # Errors
-    /// A name is of no use or is that of a revoked machine, and then nothing is written; or a file can't be written.
+    /// A name is of no use or is that of a revoked machine, and then nothing is written. The authority has expired, or a
+    /// file can't be written.
     pub fn equip(folder: &Path, machines: &[Vec<String>], days: u32) -> Result<Vec<PathBuf>> {
         machines.iter().try_for_each(|hosts| Holder::Node(hosts.clone()).check())?;
         let (authority, mut made) = if folder.join(CERTIFICATE).exists() {
@@ -141,12 +160,13 @@ impl Authority {
     /// Writes a new key and its certificate into the authority's folder. Returns the certificate's path.
     ///
     /// # Errors
-    /// The holder's name is of no use, or a file can't be written.
+    /// The authority has expired, the holder's name is of no use, or a file can't be written.
     pub fn issue(&self, holder: &Holder, days: u32) -> Result<PathBuf> {
         self.issue_into(&self.folder, holder, days)
     }
 
     pub(crate) fn issue_into(&self, folder: &Path, holder: &Holder, days: u32) -> Result<PathBuf> {
+        self.check_expiry()?;
         let (key, mut parameters) = (new_key()?, holder.parameters(days)?);
         parameters.use_authority_key_identifier_extension = self.key_id.is_some();
         let certificate = parameters.signed_by(&key, &self.issuer)?;

@@ -64,7 +64,7 @@ impl Authority {
     /// Returns their paths.
     ///
     /// # Errors
-    /// A file can't be read or written.
+    /// The authority has expired, or a file can't be read or written.
     pub fn renew(&self, days: u32) -> Result<Vec<PathBuf>> {
         let (revoked, machines) = (self.lists()?.revoked, self.machines()?);
         let mut due = Vec::new();

@@ -128,6 +128,29 @@ fn a_revoked_machine_gets_no_certificate_until_its_folder_is_removed() {
 }
 
 #[test]
+fn an_expired_authority_only_revokes_until_it_is_prolonged() {
+    let dir = Scratch::new("expired");
+    Authority::equip(&dir.0, &machines(&["one"]), 1).unwrap();
+    let (lasting, node) = (dir.read("ca.crt"), dir.read("one/node.crt"));
+    let key = rcgen::KeyPair::try_from(&meridian_tls::pem::read_key(&dir.0.join("ca.key")).unwrap()).unwrap();
+    let ended = certificate::parameters("Meridian authority", Vec::new(), 0).unwrap().self_signed(&key);
+    let ended = files::pem("CERTIFICATE", ended.unwrap().der()).into_bytes();
+    fs::write(dir.0.join("ca.crt"), &ended).unwrap();
+    let authority = Authority::open(&dir.0).unwrap();
+    for error in [
+        authority.renew(1).unwrap_err(),
+        authority.issue(&client("ann"), 1).unwrap_err(),
+        Authority::equip(&dir.0, &machines(&["one,db"]), 1).unwrap_err(),
+    ] {
+        assert!(error.to_string().contains("ca.crt: the authority expired"), "{error}");
+    }
+    assert_eq!(dir.read("one/node.crt"), node);
+    authority.revoke(&[dir.0.join("client.root.crt")], 30).unwrap();
+    fs::write(dir.0.join("ca.crt"), [ended, lasting].concat()).unwrap();
+    assert_eq!(Authority::open(&dir.0).unwrap().renew(1).unwrap(), [dir.0.join("one/node.crt")]);
+}
+
+#[test]
 fn all_holders_in_one_file_are_revoked() {
     let dir = Scratch::new("bundle");
     let (authority, _) = Authority::create(&dir.0, 30).unwrap();

@@ -64,6 +64,9 @@ impl CertArgs {
             CertCommand::Revoke { files } => {
                 let authority = Authority::open(&certs)?;
                 let list = authority.revoke(&files, long)?;
+                if let Err(expired) = authority.check_expiry() {
+                    eprintln!("meridian: {expired}");
+                }
                 // They are only named: nodes that still use one would be cut off.
                 for path in authority.valid_predecessors(&files)? {
                     eprintln!(
