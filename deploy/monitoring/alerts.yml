@@ -439,7 +439,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: >-
-            {{ $labels.instance }}: the new certificates or ca.crl are invalid, and the node would not start with them
+            {{ $labels.instance }}: the new certificates or ca.crl are invalid, and would fail after a restart
           action: The node's log names the file. Until it is corrected, the earlier certificates and revocations apply.
       - alert: MeridianMasterKeyFails
         expr: meridian_encryption_master_key_fails > 0

@@ -79,6 +79,31 @@ impl Credentials {
         [&self.authorities[..], &self.sites.standby_authorities[..], &self.sites.arbiter_authorities[..]]
             .join(&b'\n')
     }
+
+    /// Verifies the chain as a peer with the same authorities would, but for its dates: a clock may be behind, and a
+    /// certificate that has expired is still the cluster's own.
+    ///
+    /// # Errors
+    /// None of the authorities has signed it, or it is of a kind that peers refuse.
+    pub fn check_chain(&self) -> Result<(), SecurityError> {
+        self.check_chain_near(UnixTime::now())
+    }
+
+    fn check_chain_near(&self, now: UnixTime) -> Result<(), SecurityError> {
+        let chain = CertificateDer::pem_slice_iter(&self.chain).collect::<Result<Vec<_>, _>>()?;
+        let (first, rest) = chain.split_first().ok_or(rustls::Error::NoCertificatesPresented)?;
+        let verifier = verifier(&self.authorities)?;
+        // rustls looks at the signature only after the dates.
+        let time = match verifier.verify_client_cert(first, rest, now) {
+            Err(rustls::Error::InvalidCertificate(
+                CertificateError::ExpiredContext { not_after: limit, .. }
+                | CertificateError::NotValidYetContext { not_before: limit, .. },
+            )) => limit,
+            _ => now,
+        };
+        verifier.verify_client_cert(first, rest, time)?;
+        Ok(())
+    }
 }
 
 /// With certificates or without. Clones share the certificates, which can be replaced at any time.
@@ -135,6 +160,11 @@ impl Security {
     /// Where there were none: encryption can't be switched on later.
     pub fn replace(&self, credentials: Credentials) {
         *self.credentials.as_ref().expect("certificates replace others").write() = credentials;
+    }
+
+    /// True if the present certificates pass [`Credentials::check_chain`].
+    pub fn has_trusted_chain(&self) -> bool {
+        self.credentials.as_ref().is_some_and(|credentials| credentials.read().check_chain().is_ok())
     }
 
     /// When our certificate ends.
@@ -281,13 +311,11 @@ pub fn check_authorities(pem: &[u8]) -> Result<(), SecurityError> {
 
 /// The rule that a chain breaks, if it is of a kind that OpenSSL verifies and rustls does not.
 pub fn unsupported_kind(credentials: &Credentials) -> Option<&'static str> {
-    let chain: Vec<_> = CertificateDer::pem_slice_iter(&credentials.chain).flatten().collect();
-    let (first, rest) = chain.split_first()?;
-    match verifier(&credentials.authorities).ok()?.verify_client_cert(first, rest, UnixTime::now()) {
-        Err(rustls::Error::InvalidCertificate(
+    match credentials.check_chain() {
+        Err(SecurityError::Tls(rustls::Error::InvalidCertificate(
             CertificateError::UnsupportedSignatureAlgorithmContext { .. }
             | CertificateError::UnsupportedSignatureAlgorithmForPublicKeyContext { .. },
-        )) => Some(
+        ))) => Some(
             "its signature is not supported: an authority must sign with RSA, with Ed25519, or with ECDSA on P-256 or \
              P-384 and SHA-256 or SHA-384",
         ),
@@ -332,4 +360,32 @@ pub fn common_name(der: impl AsRef<[u8]>) -> Option<String> {
 /// When a certificate in DER ends.
 pub fn valid_until(der: impl AsRef<[u8]>) -> Option<DateTime<Utc>> {
     DateTime::from_timestamp(meridian_tls::not_after(der.as_ref())?, 0)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use meridian_authority::{Authority, Holder};
+
+    use super::*;
+
+    fn issued(name: &str) -> Credentials {
+        let folder = std::env::temp_dir().join(format!("meridian-chain-{name}-{}", std::process::id()));
+        let (authority, own) = Authority::create(&folder, 30).unwrap();
+        let chain = authority.issue(&Holder::Node(vec!["one".into()]), 10).unwrap();
+        let [authorities, chain] = [own, chain].map(|path| std::fs::read(path).unwrap());
+        std::fs::remove_dir_all(&folder).unwrap();
+        Credentials { authorities, chain, key: Vec::new(), sites: SiteCredentials::default() }
+    }
+
+    #[test]
+    fn a_chain_is_judged_by_its_signer_before_during_and_after_its_validity() {
+        let own = issued("own");
+        let foreign = Credentials { authorities: own.authorities.clone(), ..issued("foreign") };
+        for seconds in [0, UnixTime::now().as_secs(), 1 << 36] {
+            let now = UnixTime::since_unix_epoch(Duration::from_secs(seconds));
+            assert!(own.check_chain_near(now).is_ok() && foreign.check_chain_near(now).is_err(), "{seconds}");
+        }
+    }
 }

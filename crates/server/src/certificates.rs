@@ -128,7 +128,7 @@ pub(crate) fn of_node(dir: Option<&Path>) -> Result<NodeSecurity, ServerError> {
         return Ok(NodeSecurity { peers: Security::none(), clients: None });
     };
     let revocations = revocations_of(dir)?;
-    let (credentials, clients) = read_node(dir, &revocations)?;
+    let (credentials, clients) = read_node(dir, &revocations, false)?;
     Ok(NodeSecurity { peers: Security::tls(credentials, revocations), clients: Some(Arc::new(clients)) })
 }
 
@@ -137,7 +137,8 @@ impl NodeSecurity {
     /// Without certificates there is nothing to read.
     ///
     /// # Errors
-    /// As of [`of_node`]; the old certificates, or the old lists, then stay. Neither holds up the other.
+    /// As of [`of_node`], or `ca.crt` would cease to vouch for `node.crt`. The old certificates, or the old lists, then
+    /// stay. Neither holds up the other.
     pub(crate) fn reload(&self, dir: Option<&Path>) -> Result<(), ServerError> {
         let reloaded = self.read_again(dir);
         IS_STALE.store(reloaded.is_err(), Ordering::Relaxed);
@@ -156,7 +157,7 @@ impl NodeSecurity {
                 tracing::warn!(connections, "closed the connections of revoked certificates");
             }
         });
-        let (credentials, new) = match read_node(dir, revocations) {
+        let (credentials, new) = match read_node(dir, revocations, self.peers.has_trusted_chain()) {
             Ok(read) => read,
             Err(error) => {
                 listed.unwrap_or_else(|error| tracing::error!(%error, "the lists from before stay in force"));
@@ -248,9 +249,21 @@ fn read_sites(dir: &Path) -> Result<SiteCredentials, ServerError> {
     })
 }
 
-fn read_node(dir: &Path, revocations: &Revocations) -> Result<(Credentials, PgSecurity), ServerError> {
+/// A lone node can serve its clients with a certificate of any authority, so that is an error only with `needs_trust`.
+fn read_node(
+    dir: &Path,
+    revocations: &Revocations,
+    needs_trust: bool,
+) -> Result<(Credentials, PgSecurity), ServerError> {
     let credentials = Credentials { sites: read_sites(dir)?, ..load_named(dir, NODE)? };
     let path = dir.join("node.crt");
+    if let Err(error) = credentials.check_chain() {
+        let detail = format!("{AUTHORITIES} does not vouch for it, so other nodes refuse it ({error})");
+        if needs_trust {
+            return Err(unusable(&path, detail));
+        }
+        tracing::error!(path = %path.display(), "{detail}");
+    }
     let Credentials { authorities, chain, key, .. } = &credentials;
     let own = first_certificate(chain).map(Into::into);
     if revocations.lists().revoke(own.as_slice()) {
@@ -290,6 +303,8 @@ fn first_subject(chain: &[u8]) -> Option<String> {
 mod tests {
     use std::process::Command;
 
+    use meridian_authority::{Authority, Holder};
+
     use super::*;
 
     /// Loads an operator's certificate that an authority on this curve has signed.
@@ -320,6 +335,37 @@ mod tests {
         // A list revokes only the bytes that its authority has signed.
         let signed = meridian_tls::pem::certificates(&both).unwrap().remove(0);
         assert_eq!(first_certificate(&both), Some(signed.to_vec()));
+    }
+
+    #[test]
+    fn a_reload_does_not_give_up_a_trusted_certificate_for_a_foreign_one() {
+        let dir = std::env::temp_dir().join(format!("meridian-foreign-{}", std::process::id()));
+        let (own, other, holder) = (dir.join("own"), dir.join("other"), Holder::Node(vec!["one".into()]));
+        Authority::create(&own, 90).unwrap().0.issue(&holder, 10).unwrap();
+        let (foreign, _) = Authority::create(&other, 90).unwrap();
+        let bring_foreign = |days: u32| {
+            foreign.issue(&holder, days).unwrap();
+            for name in ["node.crt", "node.key"] {
+                fs::copy(other.join(name), own.join(name)).unwrap();
+            }
+        };
+        let member = of_node(Some(&own)).unwrap();
+        let end = member.peers.valid_until();
+        bring_foreign(20);
+        let error = member.reload(Some(&own)).unwrap_err().to_string();
+        assert!(error.contains("node.crt: ca.crt does not vouch"), "{error}");
+        assert!(IS_STALE.load(Ordering::Relaxed) && member.peers.valid_until() == end);
+
+        // A node that has started with a foreign certificate can renew it.
+        let lone = of_node(Some(&own)).unwrap();
+        bring_foreign(30);
+        lone.reload(Some(&own)).unwrap();
+
+        let both = [&own, &other].map(|dir| read(dir, AUTHORITIES).unwrap()).concat();
+        fs::write(own.join(AUTHORITIES), both).unwrap();
+        member.reload(Some(&own)).unwrap();
+        assert!(!IS_STALE.load(Ordering::Relaxed) && member.peers.valid_until() > end);
+        fs::remove_dir_all(&dir).unwrap();
     }
 
     #[test]
