@@ -50,10 +50,10 @@ pub fn start(options: StartOptions, runtimes: &Runtimes) -> BoxFuture<'_, Result
         for flaw in meridian_storage_rocksdb::missing_build_flags() {
             tracing::warn!("{flaw}");
         }
-        let access = follow_files(&options)?;
+        let (security, rules) = follow_files(&options)?;
         // The wish to stop comes first: clients are still served then, and what serves them ends with the shutdown.
         let stop = shutdown::on_signal();
-        let http = http::EarlyPort::open(options.http).await;
+        let http = http::EarlyPort::open(options.http, security.clients.clone()).await;
         // Whoever has nobody to rebuild from keeps what is left.
         let candidates = Candidates::of(&options)?;
         let has_peers = candidates.has_peers();
@@ -65,7 +65,7 @@ pub fn start(options: StartOptions, runtimes: &Runtimes) -> BoxFuture<'_, Result
         folder.recall_names()?;
         let before = folder.peers()?.into_iter().find(|known| known.folder == folder.id);
         let address = candidates.choose(before.as_ref(), &folder.home(options.machine.as_deref()))?;
-        let folder = Arc::new(folder);
+        let (folder, access) = (Arc::new(folder), (security, rules));
         let detail = tokio::select! {
             // A node that must not vote ends by itself, too.
             ended = run(options, address, runtimes, access, folder.clone(), http, stop) => match folder.went_back() {

@@ -2,11 +2,13 @@
 //! whose probes fail.
 
 use std::net::SocketAddr;
+use std::sync::Arc;
 use std::time::Duration;
 
 use axum::Router;
 use axum::http::{StatusCode, header};
 use axum::routing::get;
+use meridian_pgwire_server::PgSecurity;
 use tokio::net::TcpListener;
 use tokio_util::sync::{CancellationToken, DropGuard};
 
@@ -25,12 +27,12 @@ pub(crate) struct EarlyPort {
 
 impl EarlyPort {
     /// Binds the port, and answers on the runtime's workers. So the caller may block its own thread.
-    pub(crate) async fn open(address: SocketAddr) -> EarlyPort {
+    pub(crate) async fn open(address: SocketAddr, security: Option<Arc<PgSecurity>>) -> EarlyPort {
         let listener = TcpListener::bind(address).await.and_then(TcpListener::into_std).ok();
         let ended = CancellationToken::new();
         if let Some(Ok(copy)) = listener.as_ref().map(|port| port.try_clone().and_then(TcpListener::from_std))
         {
-            tokio::spawn(ended.clone().run_until_cancelled_owned(answer(copy)));
+            tokio::spawn(ended.clone().run_until_cancelled_owned(answer(copy, security)));
         }
         EarlyPort { address, listener, _answering: ended.drop_guard() }
     }
@@ -44,7 +46,7 @@ impl EarlyPort {
     }
 }
 
-async fn answer(listener: TcpListener) {
+async fn answer(listener: TcpListener, security: Option<Arc<PgSecurity>>) {
     // A connection that stayed open would never reach the node's own pages.
     const CLOSE: [(header::HeaderName, &str); 1] = [(header::CONNECTION, "close")];
     tokio::time::sleep(SILENT_FOR).await;
@@ -52,7 +54,7 @@ async fn answer(listener: TcpListener) {
     let routes = Router::new()
         .route("/healthz", get(|| async { (CLOSE, "ok\n") }))
         .fallback(|| async { (StatusCode::SERVICE_UNAVAILABLE, CLOSE, "the node is opening its data\n") });
-    let served = async { axum::serve(super::Connections::accept_from(listener, None)?, routes).await };
+    let served = async { axum::serve(super::Connections::accept_from(listener, security)?, routes).await };
     if let Err(error) = served.await {
         tracing::warn!(%error, "probes get no answer until the node has opened its data");
     }
@@ -60,6 +62,9 @@ async fn answer(listener: TcpListener) {
 
 #[cfg(test)]
 mod tests {
+    use std::process::Command;
+
+    use meridian_authority::{Authority, Holder};
     use tokio::io::{AsyncReadExt, AsyncWriteExt};
     use tokio::net::TcpStream;
 
@@ -74,12 +79,30 @@ mod tests {
 
     #[tokio::test]
     async fn a_starting_node_is_alive_but_not_ready_and_keeps_its_port() {
-        let port = EarlyPort::open(([127, 0, 0, 1], 0).into()).await;
+        let port = EarlyPort::open(([127, 0, 0, 1], 0).into(), None).await;
         let address = port.listener.as_ref().unwrap().local_addr().unwrap();
         assert_eq!(
             [status_of(address, "/healthz").await, status_of(address, "/readyz").await],
             ["200", "503"]
         );
         assert_eq!(port.into_listener().await.unwrap().local_addr().unwrap(), address);
+    }
+
+    #[tokio::test]
+    async fn a_starting_node_with_certificates_answers_over_tls_and_in_clear_text() {
+        let dir = std::env::temp_dir().join(format!("meridian-early-{}", std::process::id()));
+        let (authority, trusted) = Authority::create(&dir, 30).unwrap();
+        authority.issue(&Holder::Node(vec!["127.0.0.1".into()]), 10).unwrap();
+        let security = crate::certificates::of_node(Some(&dir)).unwrap().clients;
+        let port = EarlyPort::open(([127, 0, 0, 1], 0).into(), security).await;
+        let address = port.listener.as_ref().unwrap().local_addr().unwrap();
+        let script = r#"printf 'GET /healthz HTTP/1.1\r\nHost: a\r\n\r\n' |
+            openssl s_client -quiet -verify_return_error -CAfile "$0" -connect "$1""#;
+        let mut probe = Command::new("sh");
+        probe.args(["-c", script]).arg(trusted).arg(address.to_string());
+        let probed = tokio::task::spawn_blocking(move || probe.output()).await.unwrap().unwrap();
+        std::fs::remove_dir_all(&dir).unwrap();
+        assert!(probed.stdout.starts_with(b"HTTP/1.1 200"), "{probed:?}");
+        assert_eq!(status_of(address, "/healthz").await, "200");
     }
 }
