@@ -41,19 +41,20 @@ impl std::fmt::Display for ConfigError {
     }
 }
 
-/// The command line with the file's flags put in.
-pub(crate) fn expand(args: Vec<OsString>) -> Result<Vec<OsString>, ConfigError> {
+/// The command line with the file's flags put in, and the warnings about the file.
+pub(crate) fn expand(args: Vec<OsString>) -> Result<(Vec<OsString>, Vec<String>), ConfigError> {
     expand_with(args, |variable| std::env::var_os(variable))
 }
 
 fn expand_with(
     args: Vec<OsString>,
     variable: impl Fn(&str) -> Option<OsString>,
-) -> Result<Vec<OsString>, ConfigError> {
-    let Some(at) = command_at(&args).filter(|at| args[*at] == "start") else { return Ok(args) };
+) -> Result<(Vec<OsString>, Vec<String>), ConfigError> {
+    let mut warnings = Vec::new();
+    let Some(at) = command_at(&args).filter(|at| args[*at] == "start") else { return Ok((args, warnings)) };
     let own = &args[at + 1..];
     let path = flag_in(own, "config").or_else(|| variable("MERIDIAN_CONFIG"));
-    let Some(path) = path.map(PathBuf::from) else { return Ok(args) };
+    let Some(path) = path.map(PathBuf::from) else { return Ok((args, warnings)) };
     let text = match std::fs::read_to_string(&path) {
         Ok(text) => text,
         Err(error) => return Err(ConfigError::Unreadable { path, error }),
@@ -77,14 +78,19 @@ fn expand_with(
         if is_given(&flag) || rival.is_some_and(is_chosen) {
             continue;
         }
-        if !value.is_bool() && is_switch(&flag) {
+        let takes_value = takes_value(&flag);
+        if !value.is_bool() && takes_value == Some(false) {
             return Err(ConfigError::BadSwitch { path, key });
         }
         let flag = format!("--{flag}");
         match flag_value(&value) {
             Some(None) => flags.push(flag.into()),
-            Some(Some(text)) if text == "false" && value.is_bool() => {}
-            Some(Some(_)) if value.as_array().is_some_and(Vec::is_empty) => {}
+            // Released files with an unknown key that is `false` must keep starting. clap refuses all other unknown keys.
+            Some(Some(_)) if value.is_bool() && takes_value.is_none() => {
+                warnings.push(format!("{}: the key {key} is unknown, and is ignored", path.display()));
+            }
+            Some(Some(_)) if value.is_bool() => {}
+            Some(Some(_)) if takes_value.is_some() && value.as_array().is_some_and(Vec::is_empty) => {}
             Some(Some(text)) => flags.extend([flag.into(), OsString::from(text)]),
             None => return Err(ConfigError::BadValue { path, key }),
         }
@@ -92,14 +98,15 @@ fn expand_with(
     let mut expanded = args[..=at].to_vec();
     expanded.extend(flags);
     expanded.extend_from_slice(own);
-    Ok(expanded)
+    Ok((expanded, warnings))
 }
 
-/// `true` for a flag of `start` that takes no value.
-fn is_switch(flag: &str) -> bool {
+/// Whether a flag of `start` takes a value; `None` for an unknown flag.
+fn takes_value(flag: &str) -> Option<bool> {
     let cli = Cli::command();
     let of_start = cli.find_subcommand("start").into_iter().flat_map(clap::Command::get_arguments);
-    of_start.chain(cli.get_arguments()).any(|a| a.get_long() == Some(flag) && !a.get_action().takes_values())
+    let argument = of_start.chain(cli.get_arguments()).find(|a| a.get_long() == Some(flag))?;
+    Some(argument.get_action().takes_values())
 }
 
 /// An error with its line, and that line's key. The value is left out, since it may be a secret.
@@ -162,7 +169,7 @@ fn flag_value(value: &toml::Value) -> Option<Option<String>> {
 mod tests {
     use super::*;
 
-    /// What becomes of a command line, with a file and with these variables.
+    /// What becomes of a command line, with a file and with these variables. Warnings follow on lines of their own.
     fn expanded(line: &str, file: &str, variables: &[&str]) -> String {
         let path = std::env::temp_dir().join(format!("meridian-config-{:?}", std::thread::current().id()));
         std::fs::write(&path, file).unwrap();
@@ -172,10 +179,10 @@ mod tests {
             name if variables.iter().any(|v| v.strip_suffix("=false") == Some(name)) => Some("false".into()),
             name => variables.contains(&name).then(OsString::new),
         };
-        let expanded = expand_with(args, variable).unwrap();
+        let (expanded, warnings) = expand_with(args, variable).unwrap();
         std::fs::remove_file(&path).unwrap();
         let texts: Vec<_> = expanded.iter().map(|a| a.to_str().unwrap()).collect();
-        texts.join(" ").replace(path.to_str().unwrap(), "FILE")
+        [vec![texts.join(" ")], warnings].concat().join("\n").replace(path.to_str().unwrap(), "FILE")
     }
 
     #[test]
@@ -189,7 +196,16 @@ mod tests {
 
     #[test]
     fn a_switch_is_told_from_a_flag_with_a_value() {
-        assert!(is_switch("insecure") && !is_switch("zone"));
+        assert_eq!(["insecure", "zone", "zones"].map(takes_value), [Some(false), Some(true), None]);
+    }
+
+    #[test]
+    fn no_unknown_key_passes_in_silence() {
+        assert_eq!(
+            expanded("meridian start", "http_login = false\nhttp_logon = false\nlog_format = false", &[]),
+            "meridian start\nFILE: the key http_logon is unknown, and is ignored"
+        );
+        assert_eq!(expanded("meridian start", "joins = []", &[]), "meridian start --joins ");
     }
 
     #[test]

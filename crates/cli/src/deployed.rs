@@ -63,8 +63,9 @@ fn the_units_and_the_example_of_a_configuration() {
         let command = unit.lines().find_map(|line| line.strip_prefix("ExecStart=/usr/bin/")).unwrap();
         let command = command.replace("/etc/meridian/meridian.toml", &path("deploy/meridian.example.toml"));
         let words = command.split(' ').map(OsString::from).collect();
-        Cli::try_parse_from(config::expand(words).unwrap())
-            .unwrap_or_else(|error| panic!("{command}: {error}"));
+        let (words, warnings) = config::expand(words).unwrap();
+        assert!(warnings.is_empty(), "{warnings:?}");
+        Cli::try_parse_from(words).unwrap_or_else(|error| panic!("{command}: {error}"));
     }
 }
 

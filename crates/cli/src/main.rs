@@ -40,8 +40,8 @@ const REPLICATION_STACK: usize = 2 << 20;
 const EXIT_WITHIN: Duration = Duration::from_secs(2);
 
 fn main() -> ExitCode {
-    let args = match config::expand(std::env::args_os().collect()) {
-        Ok(args) => args,
+    let (args, warnings) = match config::expand(std::env::args_os().collect()) {
+        Ok(expanded) => expanded,
         Err(error) => return fail(&error.to_string()),
     };
     let cli = Cli::parse_from(args);
@@ -53,6 +53,9 @@ fn main() -> ExitCode {
         Ok(log) => log,
         Err(error) => return fail(&format!("cannot start the log: {error}")),
     };
+    for warning in warnings {
+        tracing::warn!("{warning}");
+    }
     if let Err(error) = variants::install(&cli) {
         return fail(&error);
     }
