@@ -16,6 +16,7 @@ use meridian_rpc::peer::{
 use meridian_rpc::*;
 use meridian_shard::{ClosedTimestamp, LockStatus};
 use meridian_types::{Ballot, ClusterId, ClusterVersion, Gate, GroupId, NodeId, Slot, Timestamp};
+use socket2::{SockFilter, SockRef, Socket};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::runtime::{Builder, Handle};
 use tokio::sync::mpsc;
@@ -260,6 +261,49 @@ fn bulk_data() -> PeerMessage {
     PeerMessage::Closed(vec![GroupClosed { group: GroupId::new(1), closed }; 8_000])
 }
 
+/// An address that leads to `first` once, and then to `later`. Also returns the sockets that it accepts.
+async fn relay(first: &Node, later: &Node) -> (String, mpsc::UnboundedReceiver<Socket>) {
+    let relay = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let (name, (accepted, sockets)) = (relay.local_addr().unwrap().to_string(), mpsc::unbounded_channel());
+    let (mut next, later) = (first.address.address.clone(), later.address.address.clone());
+    tokio::spawn(async move {
+        while let Ok((mut near, _)) = relay.accept().await {
+            accepted.send(SockRef::from(&near).try_clone().unwrap()).ok();
+            let Ok(mut far) = TcpStream::connect(std::mem::replace(&mut next, later.clone())).await else {
+                return;
+            };
+            tokio::spawn(async move { tokio::io::copy_bidirectional(&mut near, &mut far).await.ok() });
+        }
+    });
+    (name, sockets)
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_loss_is_seen_on_the_main_socket_and_on_that_of_the_beats() {
+    /// The instruction `ret #0` of a socket's filter.
+    const DROP_ALL: SockFilter = SockFilter::new(0x06, 0, 0, 0);
+    let beat = PeerMessage::Beat(Default::default());
+    for (lossy, lost) in [message(1), beat.clone()].into_iter().enumerate() {
+        let (a, mut b) = (start(1, 5).await, start(2, 5).await);
+        [&a, &b].iter().for_each(|node| node.version.learn(Gate::Replication6.version()).unwrap());
+        let (name, mut accepted) = relay(&b, &b).await;
+        b.transport.set_peers(std::slice::from_ref(&a.address));
+        a.transport.set_peers(&[NodeAddress { address: name, ..b.address.clone() }]);
+        send(&a, 2, beat.clone()).await;
+        receive(&mut b, 1).await;
+        let sockets = [accepted.recv().await.unwrap(), accepted.recv().await.unwrap()];
+        let has_resent = || a.transport.prober().unwrap().has_resent(NodeId::new(2));
+        // The first look forgets what the dials have sent again.
+        has_resent();
+        sockets[lossy].attach_filter(&[DROP_ALL]).unwrap();
+        while !has_resent() {
+            assert!(accepted.is_empty(), "the connection broke before the loss of {lost:?} was seen");
+            send(&a, 2, lost.clone()).await;
+            tokio::time::sleep(Duration::from_millis(10)).await;
+        }
+    }
+}
+
 /// A relay stands for a name that leads to the original at first, and then to its copy.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_copy_does_not_get_the_beats_of_its_original() {
@@ -267,15 +311,7 @@ async fn a_copy_does_not_get_the_beats_of_its_original() {
     for node in [&sender, &original, &copy] {
         node.version.learn(Gate::Replication6.version()).unwrap();
     }
-    let relay = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let name = relay.local_addr().unwrap().to_string();
-    let (mut next, later) = (original.address.address.clone(), copy.address.address.clone());
-    tokio::spawn(async move {
-        while let Ok((mut near, _)) = relay.accept().await {
-            let mut far = TcpStream::connect(std::mem::replace(&mut next, later.clone())).await.unwrap();
-            tokio::spawn(async move { tokio::io::copy_bidirectional(&mut near, &mut far).await.ok() });
-        }
-    });
+    let (name, _) = relay(&original, &copy).await;
     for node in [&original, &copy] {
         node.transport.set_peers(std::slice::from_ref(&sender.address));
     }

@@ -395,3 +395,28 @@ impl Replicas {
 
 /// Where a cell's idle time is counted from at first.
 pub(crate) const NEVER_IDLE: Slot = Slot::ZERO;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::NodeOptions;
+    use crate::tests::cluster::{Cluster, eventually};
+
+    /// Holds a delivery up at a list that it needs. The node has no peer, so nothing else is delivered.
+    fn assert_alone<T>(resting: &Resting, list: &Mutex<T>, deliver: impl FnOnce() + Send) {
+        std::thread::scope(|scope| {
+            let _list = list.lock();
+            scope.spawn(deliver);
+            eventually("other deliveries are kept out", || resting.hearing.is_locked().then_some(()));
+        });
+    }
+
+    #[test]
+    fn a_beat_or_an_answer_that_is_held_up_cannot_be_overtaken() {
+        let cluster = Cluster::empty(1, NodeOptions::default());
+        let (host, from, beat) = (&cluster.node(0).inner, NodeId::new(2), Beat::default());
+        let (resting, answer) = (&host.replicas.resting, Following::out_of_step(&beat));
+        assert_alone(resting, &resting.following, || host.replicas.on_beat(host, from, &beat));
+        assert_alone(resting, &resting.leading, || host.replicas.on_beat_answer(host, from, &answer));
+    }
+}

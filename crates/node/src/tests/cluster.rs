@@ -24,7 +24,7 @@ use crate::{
 const PATIENCE: StdDuration = StdDuration::from_secs(60);
 
 /// Waits until `probe` finds something.
-pub(super) fn eventually<T>(what: &str, mut probe: impl FnMut() -> Option<T>) -> T {
+pub(crate) fn eventually<T>(what: &str, mut probe: impl FnMut() -> Option<T>) -> T {
     let deadline = Instant::now() + PATIENCE;
     loop {
         if let Some(found) = probe() {
@@ -46,7 +46,7 @@ impl Engines {
     }
 }
 
-pub(super) struct Cluster {
+pub(crate) struct Cluster {
     pub(super) network: Arc<LocalNetwork>,
     pub(super) losses: Losses,
     pub(super) engines: Vec<Engines>,
@@ -81,7 +81,7 @@ pub(super) fn write(k: &str, value: &str) -> Write {
 
 impl Cluster {
     /// `n` nodes without groups.
-    pub(super) fn empty(n: usize, options: NodeOptions) -> Self {
+    pub(crate) fn empty(n: usize, options: NodeOptions) -> Self {
         Self::on(LatencyTable::none(), n, options)
     }
 
@@ -188,7 +188,7 @@ impl Cluster {
         });
     }
 
-    pub(super) fn node(&self, i: usize) -> &Arc<Node> {
+    pub(crate) fn node(&self, i: usize) -> &Arc<Node> {
         self.nodes[i].as_ref().expect("it runs")
     }
 

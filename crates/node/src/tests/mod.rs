@@ -2,7 +2,7 @@
 
 mod abandoned;
 mod backlog;
-mod cluster;
+pub(crate) mod cluster;
 mod cold;
 mod commits;
 mod dead_rows;
