@@ -57,6 +57,8 @@ pub(crate) struct Rooms {
     /// Writes that wait.
     waiting: AtomicUsize,
     space: Mutex<Space>,
+    /// A copy of whether `space` is full, for every step.
+    is_full: AtomicBool,
     /// After so many bytes of log the disk is looked at again; zero while its size is not known.
     pub(crate) look_every: AtomicU64,
     /// A copy of whether `saving` has any.
@@ -111,6 +113,7 @@ impl Rooms {
 
     pub(crate) fn set_space(&self, space: Space) {
         self.look_every.store(LOOK_EVERY_BYTES.min(space.total / LOOK_EVERY_PART), Ordering::Relaxed);
+        self.is_full.store(space.room == Room::Full, Ordering::Relaxed);
         let before = std::mem::replace(&mut *self.space.lock(), space).room;
         if before != space.room {
             let (free, total) = (space.free, space.total);
@@ -176,7 +179,7 @@ impl Rooms {
     /// True where entries that leaders send are stored. A voter that refused them earlier would lag behind, and miss that what
     /// fills its disk was dropped.
     pub(crate) fn takes_entries(&self) -> bool {
-        self.space.lock().room < Room::Full
+        !self.is_full.load(Ordering::Relaxed)
     }
 
     /// True where a snapshot of about so many bytes may come: it is there twice while it is put in place, beside what it

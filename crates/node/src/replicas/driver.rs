@@ -262,7 +262,7 @@ impl Replicas {
             let (now, epoch) = (self.clock.now(), cell.rows_epoch());
             self.before_step(cell, core, &input, now);
             if let Some(first) =
-                giving_way::before_step(host, self.node, &self.disk, self.peers.link_health(), core, now.mono)
+                giving_way::before_step(host, &self.disk, self.peers.link_health(), core, now.mono)
             {
                 core.replica.step(first, now, &self.disk.cached(), &mut core.outputs);
             }

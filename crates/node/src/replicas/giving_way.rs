@@ -1,6 +1,6 @@
 //! Tells replicas to give way while other voters would lead better: because this node's disk is late and theirs are
-//! quick (docs/decisions/0115), because its links lose packets and theirs do not (docs/decisions/0125), or because its
-//! disk is full and theirs are not.
+//! quick (docs/decisions/0115), or because its links lose packets and theirs do not (docs/decisions/0125). On a full
+//! disk they do not campaign at all.
 //!
 //! A replica hears of it before its next step, so a new one cannot campaign first. Leaders are also told in each round
 //! of housekeeping: one that rests takes no step, and beats would extend its lease for ever.
@@ -25,6 +25,7 @@ struct Causes {
     /// The peers whose disks are far quicker than this node's.
     quick: Vec<NodeId>,
     mesh: Option<Arc<Mesh>>,
+    is_full: bool,
 }
 
 impl Causes {
@@ -32,6 +33,7 @@ impl Causes {
         Causes {
             quick: if host.has(Planted::IgnoreDisk) { Vec::new() } else { disk.health().quick_peers(now) },
             mesh: links.mesh().filter(|_| !host.has(Planted::IgnoreLinks)),
+            is_full: !disk.rooms().takes_entries(),
         }
     }
 
@@ -43,9 +45,15 @@ impl Causes {
         self.mesh.as_ref().is_some_and(|mesh| mesh.gives_way(&core.replica.descriptor().replicas))
     }
 
+    /// A new leader serves once it has applied its first entry, which a full disk refuses. So a campaign could only take
+    /// the votes from other voters, and for ever if the candidate lags. A leader hands over instead (`upkeep::relief`).
+    fn is_room(&self, core: &Core) -> bool {
+        self.is_full && !core.is_leading
+    }
+
     /// The input for a replica that does not do what these causes ask.
-    fn input_for(&self, core: &Core, lacks_room: bool) -> Option<Input> {
-        let gives_way = self.is_disk(core) || self.is_links(core) || lacks_room;
+    fn input_for(&self, core: &Core) -> Option<Input> {
+        let gives_way = self.is_disk(core) || self.is_links(core) || self.is_room(core);
         (gives_way != core.replica.gives_way()).then_some(Input::GiveWay(gives_way))
     }
 }
@@ -55,23 +63,9 @@ pub(crate) fn can_lead(disk: &Disk, now: Now) -> bool {
     now.tt.is_some() && !disk.has_failed() && disk.rooms().room() < Room::Full && !disk.health().is_unfit()
 }
 
-/// True if a replica must not campaign for lack of room. A full disk takes no entries, so a candidate that lags would
-/// hold the votes for ever. A leader hands over instead (`upkeep::relief`).
-fn lacks_room(host: &dyn Host, own: NodeId, disk: &Disk, core: &Core) -> bool {
-    if core.is_leading || disk.rooms().takes_entries() {
-        return false;
-    }
-    let members = &core.replica.descriptor().replicas;
-    let has_room =
-        |node: &NodeId| *node != own && host.is_live(*node) && disk.rooms().of_peer(*node) < Room::Full;
-    let others: Vec<NodeId> = members.iter().map(|(node, _)| *node).filter(has_room).collect();
-    can_elect(&others, members)
-}
-
 /// The input that a replica must get before its next step, if any.
 pub(crate) fn before_step(
     host: &dyn Host,
-    own: NodeId,
     disk: &Disk,
     links: &LinkHealth,
     core: &mut Core,
@@ -83,7 +77,7 @@ pub(crate) fn before_step(
     if core.rest != Rest::Awake {
         return None;
     }
-    Causes::find(host, disk, links, now).input_for(core, lacks_room(host, own, disk, core))
+    Causes::find(host, disk, links, now).input_for(core)
 }
 
 /// One round of housekeeping: judges the disk, tells the leaders, and refuses the reads that wait for a late disk.
@@ -100,7 +94,7 @@ pub(crate) fn watch(host: &dyn Host, disk: &Disk, links: &LinkHealth, now: Times
         return;
     }
     for cell in host.cells().leading() {
-        let input = causes.input_for(&cell.core.lock(), false);
+        let input = causes.input_for(&cell.core.lock());
         if let Some(input) = input {
             host.step(&cell, input);
         }

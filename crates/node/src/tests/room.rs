@@ -62,20 +62,48 @@ fn a_leader_gives_way_to_voters_that_are_only_less_short_of_room() {
 
 #[test]
 fn a_hand_over_to_a_full_node_that_lags_leaves_the_shard_a_leader() {
+    for is_cut in [false, true] {
+        let mut cluster = cluster();
+        cluster.commit(0, GROUP, &[write("k", "x")]);
+        let leader = cluster.leader(GROUP);
+        let full = (leader + 1) % 3;
+        if is_cut {
+            // The full node cannot tell that the other two are a quorum.
+            let ends = [node_id(full), node_id((leader + 2) % 3)];
+            cluster.network.cut(ends[0], ends[1]);
+            cluster.network.cut(ends[1], ends[0]);
+        }
+        set_room(&cluster, full, Room::Full);
+        let deletion = || vec![Write { key: key("k"), value: None }];
+        eventually("a deletion is taken", || try_commit(&mut cluster, deletion()).ok());
+        let cell = cluster.node(full).inner.replicas.cells().get(GROUP).unwrap();
+        eventually("the full node gives way", || cell.core.lock().replica.gives_way().then_some(()));
+        // The leader may refuse this. Either way a node with room must lead afterwards.
+        let request = Request::TransferLeader { to: node_id(full) };
+        block_on(cluster.node(0).call(node_id(leader), GROUP, request)).ok();
+        eventually("another deletion is taken", || try_commit(&mut cluster, deletion()).ok());
+        assert_ne!(cluster.leader(GROUP), full);
+    }
+}
+
+#[test]
+fn full_nodes_campaign_only_when_they_have_room_again() {
     let mut cluster = cluster();
     cluster.commit(0, GROUP, &[write("k", "x")]);
     let leader = cluster.leader(GROUP);
-    let full = (leader + 1) % 3;
-    set_room(&cluster, full, Room::Full);
-    let deletion = || vec![Write { key: key("k"), value: None }];
-    eventually("a deletion is taken", || try_commit(&mut cluster, deletion()).ok());
-    let cell = cluster.node(full).inner.replicas.cells().get(GROUP).unwrap();
-    eventually("the full node gives way", || cell.core.lock().replica.gives_way().then_some(()));
-    // The leader may refuse this. Either way a node with room must lead afterwards.
-    let request = Request::TransferLeader { to: node_id(full) };
-    block_on(cluster.node(0).call(node_id(leader), GROUP, request)).ok();
-    eventually("another deletion is taken", || try_commit(&mut cluster, deletion()).ok());
-    assert_ne!(cluster.leader(GROUP), full);
+    let others = [(leader + 1) % 3, (leader + 2) % 3];
+    for i in others {
+        set_room(&cluster, i, Room::Full);
+    }
+    cluster.stop(leader);
+    for i in others {
+        let cell = cluster.node(i).inner.replicas.cells().get(GROUP).unwrap();
+        eventually("the full node gives way", || cell.core.lock().replica.gives_way().then_some(()));
+    }
+    for i in others {
+        set_room(&cluster, i, Room::Ample);
+    }
+    assert!(others.contains(&cluster.leader(GROUP)));
 }
 
 #[test]
