@@ -118,6 +118,27 @@ async fn an_index_waits_for_its_namesake_on_another_table() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_new_relation_waits_for_an_unfinished_index_of_its_name() {
+    let (world, mut session) = furnished(World::new().await).await;
+    let cases = [
+        ("create table own (id int)", "ERROR 42P07"),
+        ("create table if not exists own (id int)", "skipping"),
+        ("create table own as select 1 as id", "ERROR 42P07"),
+        ("create view own as select 1 as id", "ERROR 42P07"),
+        ("create or replace view own as select 1 as id", "ERROR 42809"),
+        ("create materialized view if not exists own as select 1 as id", "skipping"),
+        ("create sequence if not exists own", "skipping"),
+    ];
+    let waiting = cases.map(|(change, _)| change);
+    check_holds(&world, "create index own on t (a)", &waiting, &["create table if not exists p (id int)"])
+        .await;
+    for (change, expected) in cases {
+        let told = run_block(&mut session, change).await;
+        assert!(told.contains(expected), "{change}: {told}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn changes_wait_for_exactly_the_jobs_that_rely_on_their_objects() {
     let cases: [(&str, &[&str], &[&str]); 5] = [
         (

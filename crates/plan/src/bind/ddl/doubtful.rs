@@ -1,9 +1,23 @@
 //! Names that a column, an index or a constraint has taken while its schema change may still fail.
 
-use meridian_catalog::{IndexState, TableDesc, TableRef};
-use meridian_datum::{Result, SqlState};
+use meridian_catalog::{IndexState, Relation, SchemaId, TableDesc, TableRef};
+use meridian_datum::{Result, SqlError, SqlState};
 
+use super::DdlBinder;
 use crate::ddl::Ddl;
+
+impl DdlBinder<'_> {
+    /// The outcome of a statement whose name another relation has: `error`, or else nothing. If that relation is an
+    /// unfinished index, the outcome waits for its job.
+    pub(super) fn name_taken(&self, schema: SchemaId, name: &str, error: Option<SqlError>) -> Result<Ddl> {
+        if let Some(Relation::Index(table, id)) = self.ctx.snapshot.relation_in(schema, name)
+            && table.index(id).is_some_and(|index| index.state != IndexState::Public)
+        {
+            return Ok(Ddl::Doubtful { table, error });
+        }
+        error.map_or(Ok(Ddl::Nothing), Err)
+    }
+}
 
 /// Defers the answer that a name is taken until the table's job has ended. Migrations take that answer for success.
 /// `names_unfinished` tells that the statement adds the very name that a job may be adding.

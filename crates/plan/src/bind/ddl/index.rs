@@ -1,6 +1,6 @@
 //! CREATE INDEX and DROP INDEX.
 
-use meridian_catalog::{AccessMethod, Direction, IndexState, Relation, TableRef};
+use meridian_catalog::{AccessMethod, Direction, Relation, TableRef};
 use meridian_datum::{DataType, Result, SqlError, SqlState};
 use sqlparser::ast;
 
@@ -21,19 +21,11 @@ impl DdlBinder<'_> {
         // The plan of a statement that skips its index names no table, so the owner is checked here.
         self.owner_of(table.id.into())?;
         self.guard(&table);
-        // All tables of a schema share the names of indexes, so the job may be that of another table.
-        let building = match c.name.as_ref().and_then(|n| self.ctx.snapshot.relation_in(table.schema, n)) {
-            Some(Relation::Index(of, id)) if of.index(id).is_some_and(|i| i.state != IndexState::Public) => {
-                Some(of)
-            }
-            _ => None,
-        };
         let bound = match table.partitioning.is_some() {
             true => self.create_partitioned_index(c, table.clone()),
             false => self.index_on(c, &table),
         };
-        let is_being_built = building.is_some();
-        super::doubtful::doubt(building.unwrap_or(table), is_being_built, bound)
+        super::doubtful::doubt(table, false, bound)
     }
 
     /// Binds CREATE INDEX for one table, without its partitions.
@@ -85,7 +77,7 @@ impl DdlBinder<'_> {
             }
         };
         if self.ctx.snapshot.relation_in(table.schema, &name).is_some() {
-            return self.already_exists(&name, c.if_not_exists);
+            return self.already_exists(table.schema, &name, c.if_not_exists);
         }
         let predicate = c.predicate.as_ref().map(|e| self.index_predicate(e, &d)).transpose()?;
         let settings = self.index_settings(&expressions, predicate.as_deref(), &d)?;

@@ -18,7 +18,7 @@ impl DdlBinder<'_> {
         let v = &m.view;
         let (schema, name) = self.place_of(&v.name.parts).at(v.name.position)?;
         if self.ctx.snapshot.relation_in(schema, &name).is_some() {
-            return self.already_exists(&name, m.if_not_exists);
+            return self.already_exists(schema, &name, m.if_not_exists);
         }
         for (name, value) in &v.options {
             if super::ttl::is_ttl_parameter(name) {

@@ -81,12 +81,17 @@ impl DdlBinder<'_> {
         Ok(())
     }
 
-    pub(super) fn already_exists(&mut self, name: &str, if_not_exists: bool) -> Result<Ddl> {
+    pub(super) fn already_exists(
+        &mut self,
+        schema: SchemaId,
+        name: &str,
+        if_not_exists: bool,
+    ) -> Result<Ddl> {
         let message = format!("relation \"{name}\" already exists");
         if if_not_exists {
             self.effects.tell(SqlState::DUPLICATE_TABLE, format!("{message}, skipping"));
-            return Ok(Ddl::Nothing);
+            return self.name_taken(schema, name, None);
         }
-        Err(SqlError::new(SqlState::DUPLICATE_TABLE, message))
+        self.name_taken(schema, name, Some(SqlError::new(SqlState::DUPLICATE_TABLE, message)))
     }
 }

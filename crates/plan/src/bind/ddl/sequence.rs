@@ -185,7 +185,7 @@ impl DdlBinder<'_> {
     ) -> Result<Ddl> {
         let (schema, relation) = self.place_of(&name.parts).at(name.position)?;
         if self.ctx.snapshot.relation_in(schema, &relation).is_some() {
-            return self.already_exists(&relation, if_not_exists);
+            return self.already_exists(schema, &relation, if_not_exists);
         }
         let reversed = self.with_default_kind(options);
         let defined =
@@ -285,7 +285,7 @@ impl DdlBinder<'_> {
         if place(&next) != place(&old)
             && self.ctx.snapshot.relation_in(next.head.schema, &next.head.name).is_some()
         {
-            return self.already_exists(&next.head.name, false);
+            return self.already_exists(next.head.schema, &next.head.name, false);
         }
         Ok(Ddl::ReplaceObject(Object::Sequence(Arc::new(next))))
     }

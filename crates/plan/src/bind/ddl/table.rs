@@ -59,7 +59,7 @@ impl DdlBinder<'_> {
             self.place_of(&c.name.parts).at(c.name.position)?
         };
         if self.ctx.snapshot.relation_in(schema, &name).is_some() {
-            return Ok((self.already_exists(&name, c.if_not_exists)?, tag));
+            return Ok((self.already_exists(schema, &name, c.if_not_exists)?, tag));
         }
         if c.unlogged && schema == SchemaId::TEMPORARY {
             let message = "only temporary relations may be created in temporary schemas";

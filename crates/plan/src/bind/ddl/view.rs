@@ -31,12 +31,9 @@ impl DdlBinder<'_> {
         };
         let known = match self.ctx.snapshot.relation_in(schema, &name) {
             None => None,
-            Some(_) if !v.or_replace => {
-                let message = format!("relation \"{name}\" already exists");
-                return Err(SqlError::new(SqlState::DUPLICATE_TABLE, message));
-            }
+            Some(_) if !v.or_replace => return self.already_exists(schema, &name, false),
             Some(Relation::Object(Object::View(view))) => Some(view),
-            Some(_) => return Err(no_view(&name)),
+            Some(_) => return self.name_taken(schema, &name, Some(no_view(&name))),
         };
         let base = v.query.query().and_then(|query| self.resolver.base_of(query));
         if base.is_none() {
