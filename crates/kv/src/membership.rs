@@ -53,6 +53,12 @@ pub(crate) fn votes(descriptor: &ShardDescriptor) -> usize {
     descriptor.replicas.iter().filter(|(_, kind)| kind.votes()).count()
 }
 
+/// True for a voter without which the witnesses would be a quorum, which has no rows.
+fn outvotes_witnesses(descriptor: &ShardDescriptor, node: NodeId) -> bool {
+    let witnesses = descriptor.replicas.iter().filter(|(_, kind)| *kind == MemberKind::Witness).count();
+    kind_of(descriptor, node) == Some(MemberKind::Voter) && 2 * witnesses >= votes(descriptor)
+}
+
 /// An even number of votes bears no more failures than one less, so that one is what a move has left behind.
 pub(crate) fn has_spare_vote(descriptor: &ShardDescriptor) -> bool {
     let votes = votes(descriptor);
@@ -352,6 +358,11 @@ impl ClusterAdmin {
                 }
                 if kind == Some(MemberKind::Witness) {
                     return refused(format!("group {group} has too few voters for another witness"));
+                }
+                if kind != Some(MemberKind::Voter) && outvotes_witnesses(&shard.descriptor, node) {
+                    return refused(format!(
+                        "group {group} needs its voter on node {node}: remove a witness first"
+                    ));
                 }
                 let is_leader = shard.leader() == Some(node) && kind != Some(MemberKind::Voter);
                 let others = shard.voters().filter(|voter| *voter != node);

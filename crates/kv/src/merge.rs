@@ -22,7 +22,7 @@ use crate::annotations;
 use crate::annotations::Annotation;
 use crate::call::{Failure, Resend, Tries, unexpected};
 use crate::gateway::Gateway;
-use crate::membership::{kind_of, unavailable, votes};
+use crate::membership::{kind_of, refused, unavailable, votes};
 use crate::meta::ROOT_GROUP;
 use crate::router::Shard;
 use crate::shard_update::ShardUpdate;
@@ -122,26 +122,25 @@ impl ClusterAdmin {
 
     fn check_mergeable(&self, left: &ShardDescriptor, right: &ShardDescriptor) -> Result<(), KvError> {
         if left.group == ROOT_GROUP {
-            return unavailable("the shard of the shard map takes in no other".into());
+            return refused("the shard of the shard map takes in no other".into());
         }
         let core = &self.gateway.core;
         for (node, _) in left.replicas.iter().filter(|(node, _)| kind_of(right, *node).is_none()) {
             if core.region_of(*node).is_some_and(|region| !core.tolerates(&right.span, &region)) {
-                return unavailable(format!(
+                return refused(format!(
                     "node {node} lies outside the super region of shard {}",
                     right.group
                 ));
             }
         }
         for shard in [left, right] {
-            for (node, kind) in &shard.replicas {
-                if !kind.holds_data() {
-                    return unavailable(format!(
-                        "shard {} has a {}: remove it first",
-                        shard.group,
-                        kind.name()
-                    ));
-                }
+            if let Some((_, kind)) = shard.replicas.iter().find(|(_, kind)| !kind.holds_data()) {
+                return refused(format!("shard {} has a {}: remove it first", shard.group, kind.name()));
+            }
+        }
+        // A node that is away may return, so the lasting reasons come first.
+        for shard in [left, right] {
+            for (node, _) in &shard.replicas {
                 if *node != core.node && !core.client.is_live(*node) {
                     return unavailable(format!(
                         "node {node}, which has a replica of shard {}, is away",

@@ -351,7 +351,11 @@ impl State {
             return Err(ShardError::Outdated { descriptor: shard.clone() });
         }
         let is_stranger = before.is_none() && kind == Some(MemberKind::Voter);
-        if is_stranger || is_leader && kind != Some(MemberKind::Voter) {
+        let others = |of| shard.replicas.iter().filter(|(n, k)| *n != node && *k == of).count();
+        let lacks_rows = before == Some(MemberKind::Voter)
+            && kind != before
+            && others(MemberKind::Witness) > others(MemberKind::Voter);
+        if is_stranger || lacks_rows || is_leader && kind != Some(MemberKind::Voter) {
             return Err(ShardError::UnsoundChange);
         }
         if before != kind {

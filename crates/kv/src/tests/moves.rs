@@ -234,6 +234,21 @@ async fn a_client_is_told_not_to_retry_what_the_voters_rule_out() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_client_is_told_not_to_retry_what_witnesses_rule_out() {
+    let (fake, _, _, admin) = admin_of(4).await;
+    admin.change_replica(3, node(4), ReplicaChange::AddWitness).await.unwrap();
+    admin.change_replica(3, node(3), ReplicaChange::Remove).await.unwrap();
+    admin.change_replica(3, node(3), ReplicaChange::AddWitness).await.unwrap();
+    for (voter, change) in [(1, ReplicaChange::Remove), (2, ReplicaChange::Demote)] {
+        let answer = admin.change_replica(3, node(voter), change).await;
+        assert!(matches!(answer, Err(KvError::Refused { .. })), "{answer:?}");
+    }
+    assert_eq!(members(&fake, 3), "1 2 3 4");
+    let merged = admin.merge_at(k("h")).await;
+    assert!(matches!(merged, Err(KvError::Refused { .. })), "{merged:?}");
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_merge_goes_on_if_another_change_has_added_a_voter_that_it_needs() {
     let (fake, _, _, admin) = admin_of(5).await;
     let add_voter = async |shard, at| {
@@ -335,6 +350,7 @@ async fn neither_a_recovery_nor_a_merge_copies_rows_out_of_their_super_region() 
 
     admin.restore_voters().await.unwrap();
     let refused = admin.merge_at(k("h")).await.unwrap_err();
+    assert!(matches!(refused, KvError::Refused { .. }), "{refused:?}");
     assert!(refused.to_string().contains("outside the super region"), "{refused}");
     assert_eq!((members(&fake, 3), admin.is_recovering().await), ("1 2".to_owned(), Ok(true)));
 
