@@ -403,7 +403,10 @@ impl<'q> Writer<'_, 'q> {
             false => own.alias.as_deref() == Some(&*found.table.alias),
         };
         let named = level.into_iter().flat_map(|level| &level.merged).filter(|own| *own.name == *column.name);
-        let name = &named.max_by_key(is_meant).ok_or_else(|| unbound(&column.name))?.text;
+        // A join further out may begin with another table, and then goes by that table's name for the column.
+        let start = named.clone().find(is_meant).and_then(|own| own.left.first());
+        let best = named.max_by_key(|own| (is_meant(own), own.left.first() == start));
+        let name = &best.ok_or_else(|| unbound(&column.name))?.text;
         let qualifier =
             if found.is_merged { String::new() } else { format!("{}.", quote_ident(&found.table.alias)) };
         Ok(Node::Column { qualifier, name: name.clone(), domain: None })
