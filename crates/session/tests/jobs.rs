@@ -70,7 +70,7 @@ pub(super) fn forget_past(world: &World) {
     world.kv.set_horizon(world.kv.now().unwrap().latest());
 }
 
-fn catalog(world: &World) -> &CatalogCache {
+pub(super) fn catalog(world: &World) -> &CatalogCache {
     &world.factory.services().catalog
 }
 

@@ -1,9 +1,12 @@
-//! Checks and defaults as earlier releases have stored them: with bare names, and with literals as they were typed.
+//! Definitions as earlier releases have stored them: with bare names, with literals as they were typed, and with marks
+//! of the wrong columns.
 
-use meridian_catalog::{CatalogChange, CheckDesc};
+use std::sync::Arc;
+
+use meridian_catalog::{CatalogChange, CheckDesc, Object, ObjectId, Part, Relation, Sql, ViewDesc};
 use meridian_session::Session;
 
-use super::jobs::{commit_change, table};
+use super::jobs::{catalog, commit_change, table};
 use super::{World, run_block};
 
 async fn run(session: &mut Session, sql: &str) -> String {
@@ -66,4 +69,55 @@ async fn doubtful_definitions_are_listed_and_can_be_dropped() {
     }
     run(&mut s, "alter table t alter n set default usual()").await;
     assert_eq!(run(&mut s, list).await, "[kind | name | setting]\nSELECT 0\n");
+}
+
+/// Changes the text of a view. `edit` also gets the number of a mark for the first column of `la`.
+async fn store_view(world: &World, name: &str, edit: impl FnOnce(&str, usize) -> String) {
+    let la = table(world, "la").await;
+    let found = catalog(world).acquire().await.unwrap().snapshot().relation_in(la.schema, name);
+    let Some(Relation::Object(Object::View(view))) = found else { panic!("there is no view {name}") };
+    let mut refs = view.query.refs.clone();
+    let text = edit(&view.query.text, refs.len());
+    assert_ne!(text, view.query.text);
+    refs.push((ObjectId::from(la.id), Part::Column(la.columns[0].id)));
+    let next = ViewDesc { query: Sql { text, refs, ..Sql::default() }, ..ViewDesc::clone(&view) };
+    commit_change(world, [CatalogChange::ReplaceObject(Object::View(Arc::new(next)))]).await;
+}
+
+#[tokio::test]
+async fn views_that_follow_the_renames_of_another_column_are_listed() {
+    let world = World::new().await;
+    let mut s = world.session().await;
+    let tables =
+        "create table la (a int primary key, d int); create table lb (b int); create table lc (a int, c int);
+        insert into la values (1, 4); insert into lb values (7); insert into lc values (1, 10), (4, 20)";
+    run(&mut s, tables).await;
+    let views = "
+        create or replace view by_using as select c from (la cross join lb) x (a, p, q) join lc using (a);
+        create or replace view nested as select y.a from ((la cross join lb) x (a, p, q) cross join (select 1 as o) o) y;
+        create or replace view merged as
+            select a from lc full join (select 1 as a) s using (a), (la full join lc t using (a)) x (k);
+        create or replace view sound as select y.d, a from (la cross join lb) y full join lc using (a);
+        create or replace view above as table by_using";
+    run(&mut s, views).await;
+    let list = "select name, setting from meridian.stored_expressions()";
+    assert_eq!(run(&mut s, list).await, "[name | setting]\nSELECT 0\n");
+
+    store_view(&world, "by_using", |text, mark| text.replace("\0&=a\0", &format!("\0& {mark}\0"))).await;
+    store_view(&world, "nested", |text, mark| text.replace("y.\0~a", &format!("y.\0~\"\0 {mark}\""))).await;
+    store_view(&world, "merged", |text, mark| {
+        let selected = text.split('"').nth(1).unwrap();
+        text.replacen(selected, &format!("\0& {mark}\0&=a"), 1)
+    })
+    .await;
+    let listed = "[name | setting]\nby_using | renames\nmerged | renames\nnested | renames\nSELECT 3\n";
+    assert_eq!(run(&mut s, list).await, listed);
+    // The view now joins by another column, and is still found.
+    run(&mut s, "alter table la rename a to p").await;
+    assert_eq!(run(&mut s, "table by_using").await, "[c]\n20\nSELECT 1\n");
+    assert!(run(&mut s, list).await.contains("by_using | renames"));
+
+    run(&mut s, "alter table la rename p to a").await;
+    run(&mut s, views).await;
+    assert_eq!(run(&mut s, list).await, "[name | setting]\nSELECT 0\n");
 }

@@ -3,7 +3,8 @@
 -- again, which fixes its names and literals.
 WITH doubt AS (
     SELECT relation, kind, name, bool_or(setting = 'invalid') AS is_invalid, min(stored_value) AS error,
-        string_agg(replace(setting, 'guessed', 'search_path'), ' and ' ORDER BY setting) AS settings
+        string_agg(replace(setting, 'guessed', 'search_path'), ' and ' ORDER BY setting)
+            FILTER (WHERE setting <> 'renames') AS settings, bool_or(setting = 'renames') AS renames
     FROM meridian.stored_expressions()
     WHERE session_value IS NULL AND setting <> 'unrepeatable' AND relation !~ '^pg_temp'
         -- An inherited check is mended with its parent's.
@@ -75,7 +76,11 @@ WITH doubt AS (
 )
 SELECT format('%s %I of %s ', kind, name, relation)
         || CASE WHEN is_invalid THEN format(E'is invalid: %s\nWrite it anew. It was: %s', error, definition)
-            ELSE format(E'depends on each session''s %s.\nCreate it again under the setting that you mean.', settings) END,
+            ELSE concat_ws(E'\nIt also ',
+                CASE WHEN renames THEN format(E'follows the renames of a column that it does not read.\n'
+                    || 'If one has happened, it is wrong already. Compare it with the text that you wrote: %s', definition) END,
+                CASE WHEN settings IS NOT NULL THEN
+                    format(E'depends on each session''s %s.\nCreate it again under the setting that you mean.', settings) END) END,
     CASE WHEN is_invalid THEN removal
         -- A check runs as it is added, so it gets the session's path only if its names need that.
         WHEN kind = 'check' AND settings !~ 'search_path' THEN renewal

@@ -21,7 +21,7 @@ pub struct Doubt {
     pub kind: &'static str,
     /// The name of the part, or else of the object.
     pub name: String,
-    /// The setting that its meaning depends on; `guessed` or `invalid` otherwise.
+    /// The setting that its meaning depends on; `guessed`, `renames` or `invalid` otherwise.
     pub reason: &'static str,
     /// For `invalid`, the error that its users get.
     pub error: Option<String>,
@@ -67,6 +67,8 @@ struct Reading {
     times: Vec<String>,
     /// A bare name was taken for a user's function or operator.
     has_guessed: bool,
+    /// See [`super::stray_marks`].
+    has_stray_marks: bool,
 }
 
 impl Reading {
@@ -76,11 +78,19 @@ impl Reading {
         binder.keeps_calls = true;
         let (_, findings) = binder.with_findings(bind)?;
         binder.params.refuse_any()?;
-        Ok(Reading { times: findings.times(), has_guessed: binder.resolver.has_guessed })
+        Ok(Reading {
+            times: findings.times(),
+            has_guessed: binder.resolver.has_guessed,
+            has_stray_marks: false,
+        })
     }
 
     fn of_text(findings: impl IntoIterator<Item = Findings>) -> Reading {
-        Reading { times: findings.into_iter().flat_map(|own| own.times()).collect(), has_guessed: false }
+        Reading {
+            times: findings.into_iter().flat_map(|own| own.times()).collect(),
+            has_guessed: false,
+            has_stray_marks: false,
+        }
     }
 }
 
@@ -203,10 +213,12 @@ impl Survey<'_> {
     fn query(&mut self, kind: &'static str, name: &str, sql: &Sql) {
         self.examine(kind, name, &|ctx| {
             let mut binder = Binder::new(ctx, "");
-            let bound = binder
-                .defining()
-                .load_query(sql, |b, query| b.with_findings(|b| b.query(query, &Scope::default())));
-            Ok(Reading::of_text([*bound?.1]))
+            binder.defining().load_query(sql, |b, query| {
+                b.resolver.stray_marks = Some(Box::default());
+                let (_, findings) = b.with_findings(|b| b.query(query, &Scope::default()))?;
+                let has_stray_marks = b.resolver.stray_marks.as_ref().is_some_and(|strays| strays.any);
+                Ok(Reading { has_stray_marks, ..Reading::of_text([*findings]) })
+            })
         });
     }
 
@@ -237,6 +249,7 @@ impl Survey<'_> {
             Err(error) => return self.note(kind, name, "invalid", Some(error)),
         };
         reasons.extend((first.has_guessed && path.is_empty()).then_some("guessed"));
+        reasons.extend(first.has_stray_marks.then_some("renames"));
         if !first.times.is_empty() {
             let zoned = EvalContext::new(TimeZone::parse("+5").expect("an offset is a zone"), 0, 0);
             let mut day_first = EvalContext::new(TimeZone::Utc, 0, 0);

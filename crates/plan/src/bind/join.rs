@@ -49,6 +49,7 @@ impl Binder<'_> {
         left: &FromScope,
         parent: &Scope<'_>,
     ) -> Result<FromItem> {
+        self.resolver.check_using_marks(item)?;
         let mut acc = self.joined_item(&item.relation, left, parent)?;
         for join in &item.joins {
             let visible = left.clone().beside(acc.scope.clone());
@@ -70,6 +71,7 @@ impl Binder<'_> {
         if !self.resolver.reads_stored_text() {
             return Ok(item);
         }
+        self.resolver.note_aliased_join(factor, &item.scope)?;
         let has_list = alias_of(factor).is_some_and(|alias| !alias.columns.is_empty());
         let is_relation = match factor {
             TableFactor::NestedJoin { .. } if !has_list => return Ok(item),
@@ -226,6 +228,9 @@ impl Binder<'_> {
                 JoinKind::Inner if is_cast(&l.0) && !is_cast(&r.0) => (right_value, r.0.origin),
                 _ => (left_value, origin(&l.0)),
             };
+            if let Some(strays) = &mut self.resolver.stray_marks {
+                strays.note_merged(expr.cols(), origins[0]);
+            }
             merged.push((ScopeColumn { name: l.0.name.clone(), expr, hidden: false, origin }, l.1));
         }
         let condition = self.equal_pairs(pairs, names.first().map_or(0, |n| n.1))?;

@@ -118,6 +118,7 @@ mod spanner_dialect;
 mod special;
 mod stars;
 pub(crate) mod stored;
+mod stray_marks;
 mod subquery;
 mod successor;
 pub(crate) mod system_column;

@@ -30,6 +30,8 @@ pub(crate) struct Resolver<'a> {
     pub(super) user_names: UserNames,
     /// A bare name in a stored text was taken for a user's function or operator.
     pub(super) has_guessed: bool,
+    /// Set only while a stored query is searched for them.
+    pub(super) stray_marks: Option<Box<super::stray_marks::StrayMarks>>,
     pub(super) hidden: RefCell<Hidden>,
     /// Records what names of types and other objects resolve to. Set only for SQL that will be printed and stored.
     pub(super) lookups: Option<Box<RefCell<Lookups>>>,
@@ -48,6 +50,7 @@ impl<'a> Resolver<'a> {
             home: None,
             user_names: UserNames::OnPath,
             has_guessed: false,
+            stray_marks: None,
             hidden: RefCell::default(),
             lookups: None,
             types_used: RefCell::default(),
@@ -162,7 +165,7 @@ impl<'a> Resolver<'a> {
     }
 
     /// The object or column that a mark's number stands for.
-    fn referenced(&self, number: usize) -> Option<(ObjectId, Part)> {
+    pub(super) fn referenced(&self, number: usize) -> Option<(ObjectId, Part)> {
         Sql::held_by(number).or_else(|| self.stored.as_ref()?.get(number).copied())
     }
 

@@ -174,7 +174,8 @@ impl Binder<'_> {
         position: u32,
     ) -> Result<Option<Expr>> {
         // Stored SQL has a name without its table only for a value that a join computes from both sides.
-        let is_merged = match Mark::of(name) {
+        let mark = Mark::of(name);
+        let is_merged = match mark {
             Some(mark) => matches!(mark, Mark::Merged(..)),
             None => self.resolver.reads_stored_text() && !self.resolver.is_in_definition,
         };
@@ -214,6 +215,12 @@ impl Binder<'_> {
                         }
                         None => {}
                     },
+                }
+                if let Some(Mark::Merged(left, _)) = mark {
+                    let left = self.resolver.side_origin(left);
+                    if let Some(strays) = &mut self.resolver.stray_marks {
+                        strays.check_merged(c, left);
+                    }
                 }
                 self.note_ref(c, &s.from.tables[*t], position);
                 return Ok(Some(c.expr.clone()));
@@ -287,6 +294,7 @@ impl Binder<'_> {
             }
             return Ok(self.row_value(t));
         }
+        let name = &*self.resolver.unmarked(name);
         let mut e = SqlError::new(SqlState::UNDEFINED_COLUMN, format!("column \"{name}\" does not exist"))
             .at(position);
         if let Some(hint) = similar_column(scope, name) {
@@ -360,6 +368,9 @@ impl Binder<'_> {
         }
         if is_whole_row(name) {
             return Ok(self.starred(t, position));
+        }
+        if let Some(strays) = &mut self.resolver.stray_marks {
+            strays.check_qualified(t, origin);
         }
         let mut found: Option<&ScopeColumn> = None;
         // A join may have got another column of this name since its text was stored.
