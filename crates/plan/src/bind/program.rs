@@ -17,7 +17,8 @@ use super::{Binder, VariableType, plan_type};
 use crate::expr::Expr;
 use crate::lower::Lowerer;
 use crate::needs::Need;
-use crate::planner::only_value;
+use crate::parse::{ParsedStatement, is_too_deep_for_program};
+use crate::planner::{DEEP_STACK, only_value};
 use crate::routine::program::{Op, Program};
 use crate::routine::syntax::{Action, Block, Declared, Level, Over, Raise, Source, Sql, Step, Target};
 use crate::routine::{Routine, Variable, Variables, parse_body};
@@ -222,9 +223,23 @@ impl Compiler<'_> {
     fn query_value(&self, text: &str, to: Option<&DataType>, taken: Taken) -> Option<Expr> {
         let mut statements = crate::parse::parse(text).ok()?;
         let [statement] = statements.as_mut_slice() else { return None };
-        // A body has the same limit of depth as the stored expression that calls it.
-        statement.is_deep = statement.is_deep && crate::parse::is_deep_expression(text).ok()?;
-        let statement = &*statement;
+        if !std::mem::take(&mut statement.is_deep) {
+            return self.statement_value(statement, text, to, taken);
+        }
+        if is_too_deep_for_program(text).ok()? {
+            return None;
+        }
+        stacker::maybe_grow(DEEP_STACK / 2, DEEP_STACK, || self.statement_value(statement, text, to, taken))
+    }
+
+    /// The same for a parsed query, on a stack that has room for it.
+    fn statement_value(
+        &self,
+        statement: &ParsedStatement,
+        text: &str,
+        to: Option<&DataType>,
+        taken: Taken,
+    ) -> Option<Expr> {
         let types = self.variables.types();
         let ctx = PlanContext { param_types: &types, variables: &self.variables, ..self.ctx.clone() };
         let mut binder = Binder::new(&ctx, text);
@@ -233,7 +248,7 @@ impl Compiler<'_> {
         let mut value = match only_value(statement) {
             Some(value) => binder.value(value, &self.variables).ok()?,
             None => binder.first_value(
-                statement.query().filter(|_| self.may_query && !statement.is_deep)?,
+                statement.query().filter(|_| self.may_query)?,
                 &self.variables,
                 taken == Taken::FirstRow,
             )?,

@@ -378,6 +378,12 @@ pub(crate) fn is_deep_expression(sql: &str) -> Result<bool> {
     limits::check_as_usual(&lexer::tokens(sql)?)
 }
 
+/// `true` if a query is too deep for the body of a function that an index or a generated column calls. Stored
+/// definitions rely on this bound, so it must never become stricter.
+pub(crate) fn is_too_deep_for_program(sql: &str) -> Result<bool> {
+    limits::check_each_level(&lexer::tokens(sql)?)
+}
+
 pub(crate) fn parser(tokens: Vec<TokenWithSpan>) -> Parser<'static> {
     parser_of(&DIALECT, tokens)
 }
