@@ -1,6 +1,6 @@
 //! Joins in FROM, with their USING columns.
 
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 
 use meridian_catalog::{ColumnId, Mark, ObjectId};
 use meridian_datum::{Result, SqlError, SqlState};
@@ -18,17 +18,25 @@ use crate::physical::JoinKind;
 /// The columns in stored SQL that go by their current names in a table or a view. The text gives the others their
 /// names, as it does to those of a subquery. USING has marks for the former and names for the latter.
 #[derive(Debug, Default)]
-pub(super) struct Renamable(BTreeSet<ColId>);
+pub(super) struct Renamable(BTreeMap<ColId, (u32, i16)>);
 
 impl Renamable {
-    fn has(&self, column: &ScopeColumn) -> bool {
-        !self.0.is_empty() && column.expr.cols().iter().any(|col| self.0.contains(&col))
+    /// The origin of the stored column whose name a column goes by. A merged column may have another origin itself.
+    pub(super) fn named_after(&self, column: &ScopeColumn) -> Option<(u32, i16)> {
+        if self.0.is_empty() {
+            return None;
+        }
+        column.expr.cols().iter().find_map(|col| self.0.get(&col).copied())
     }
 
-    fn set(&mut self, column: &ScopeColumn, is_renamable: bool) {
+    fn has(&self, column: &ScopeColumn) -> bool {
+        self.named_after(column).is_some()
+    }
+
+    fn set(&mut self, column: &ScopeColumn, named_after: Option<(u32, i16)>) {
         for col in column.expr.cols().iter() {
-            if is_renamable {
-                self.0.insert(col);
+            if let Some(origin) = named_after {
+                self.0.insert(col, origin);
             } else {
                 self.0.remove(&col);
             }
@@ -85,7 +93,7 @@ impl Binder<'_> {
             let (relation, number) =
                 (ObjectId(column.origin.0), ColumnId(column.origin.1.unsigned_abs().into()));
             let is_renamable = is_relation && self.ctx.snapshot.column_name(relation, number).is_some();
-            self.draft.renamable.set(column, is_renamable);
+            self.draft.renamable.set(column, is_renamable.then_some(column.origin));
         }
         Ok(item)
     }
@@ -207,8 +215,8 @@ impl Binder<'_> {
             let l = using_column(left, &on_left, origins[0], renamable, "left").at(*at)?;
             let r = using_column(right, &on_right, origins[1], renamable, "right").at(*at)?;
             // The merged column goes by its name on the left, even where it has the value of the right.
-            if let Some(is_renamable) = renamable.map(|renamable| renamable.has(&l.0)) {
-                self.draft.renamable.set(&r.0, is_renamable);
+            if let Some(named_after) = renamable.map(|renamable| renamable.named_after(&l.0)) {
+                self.draft.renamable.set(&r.0, named_after);
             }
             joined.extend([l, r]);
             l.0.expr.collect_cols(&mut self.effects.accesses.read);

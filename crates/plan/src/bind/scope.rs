@@ -374,11 +374,11 @@ impl Binder<'_> {
         }
         let mut found: Option<&ScopeColumn> = None;
         // A join may have got another column of this name since its text was stored.
-        let origin =
-            origin.filter(|origin| t.columns.iter().any(|c| c.origin == *origin && *c.name == *name));
-        for c in
-            t.columns.iter().filter(|c| *c.name == *name && origin.is_none_or(|origin| c.origin == origin))
-        {
+        let named = t.columns.iter().filter(|c| *c.name == *name);
+        let rank =
+            |c: &ScopeColumn| (Some(c.origin) == origin, self.draft.renamable.named_after(c) == origin);
+        let best = if self.resolver.reads_stored_text() { named.clone().map(rank).max() } else { None };
+        for c in named.filter(|&c| best.is_none_or(|best| rank(c) == best)) {
             if found.is_some() {
                 return Err(ambiguous(name, position));
             }
