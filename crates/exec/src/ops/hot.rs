@@ -1,7 +1,9 @@
 //! `meridian.hot_ranges`: what leaders are asked for most, by table, index and key, and what would help.
 
+use meridian_catalog::types::has_marks;
 use meridian_catalog::{ColumnId, Direction, IndexColumn, IndexDesc, IndexId, TableDesc, quote_ident};
 use meridian_datum::{Datum, Result};
+use meridian_introspection::{CatalogFunction, evaluate};
 use meridian_keys::family;
 use meridian_kv_api::{HotRange, LoadShape};
 use meridian_types::Key;
@@ -27,7 +29,15 @@ fn spread(stmt: &Statement, table: &TableDesc, index: &IndexDesc) -> Option<Stri
     }
     let schema = stmt.catalog.schema_by_id(table.schema)?;
     let name = format!("{}.{}", quote_ident(&schema.name), quote_ident(&table.name));
-    with_buckets(&name, index, &named)
+    with_buckets(&name, index, &named, &|stored: &str| expression(stmt, table, stored))
+}
+
+/// A stored expression as `pg_get_expr` shows it; `None` if the session has no name for one of its objects.
+fn expression(stmt: &Statement, table: &TableDesc, stored: &str) -> Option<String> {
+    let args = [Datum::from(stored), Datum::Int(i64::from(table.id.0))];
+    let shown =
+        evaluate(CatalogFunction::GetExpr, &args, &stmt.catalog, &*stmt.session, str::to_owned).ok()?;
+    shown.expect_str().filter(|sql| !has_marks(sql)).map(str::to_owned)
 }
 
 /// The same index or constraint with buckets; `None` if the statement would lose a part of its definition.
@@ -35,6 +45,7 @@ fn with_buckets(
     table: &str,
     index: &IndexDesc,
     named: &dyn Fn(ColumnId) -> Option<String>,
+    shown: &dyn Fn(&str) -> Option<String>,
 ) -> Option<String> {
     if index.excluded.is_some() || index.is_inverted() || index.is_global {
         return None;
@@ -57,7 +68,10 @@ fn with_buckets(
         (false, Some(_)) => format!("{replace} UNIQUE{nulls} {key}"),
         (false, None) => {
             let unique = if index.unique { " UNIQUE" } else { "" };
-            let predicate = index.predicate.as_ref().map(|text| format!(" WHERE {text}")).unwrap_or_default();
+            let predicate = match &index.predicate {
+                Some(stored) => format!(" WHERE {}", shown(stored)?),
+                None => String::new(),
+            };
             format!("CREATE{unique} INDEX ON {table} {key}{nulls}{predicate}")
         }
     })
@@ -102,8 +116,9 @@ mod tests {
 
     #[test]
     fn buckets_keep_what_an_index_enforces() {
+        let shown = |stored: &str| Some(stored.replace("\"\0routine 7\"", "f")).filter(|sql| !has_marks(sql));
         let statement =
-            |index: &IndexDesc| with_buckets("t", index, &|id: ColumnId| Some(format!("c{}", id.0)));
+            |index: &IndexDesc| with_buckets("t", index, &|id: ColumnId| Some(format!("c{}", id.0)), &shown);
         let mut index = IndexDesc {
             id: IndexId(2),
             oid: 20_000,
@@ -141,6 +156,13 @@ mod tests {
         let create = format!("CREATE UNIQUE INDEX ON t {key} NULLS NOT DISTINCT WHERE c2 > 0");
         assert_eq!(statement(&index), Some(create));
 
+        index.predicate = Some("\"\0routine 7\"(c2)".into());
+        let create = format!("CREATE UNIQUE INDEX ON t {key} NULLS NOT DISTINCT WHERE f(c2)");
+        assert_eq!(statement(&index), Some(create));
+        index.predicate = Some("\"\0routine 8\"(c2)".into());
+        assert_eq!(statement(&index), None);
+
+        index.predicate = None;
         index.excluded = Some(Excluded::Overlapping(Timing::Immediate));
         assert_eq!(statement(&index), None);
     }
