@@ -36,6 +36,7 @@ pub mod directory;
 mod exclusion;
 pub mod extensions;
 mod family;
+mod field_layout;
 #[cfg(test)]
 mod fixture;
 mod foreign_key;

@@ -7,8 +7,9 @@
 use std::collections::{BTreeMap, HashSet};
 use std::sync::Arc;
 
-use meridian_datum::{DataType, SqlError, SqlState};
+use meridian_datum::{SqlError, SqlState};
 
+use crate::field_layout::FieldLayout;
 use crate::ids::{DatabaseId, ObjectId, SchemaId, TableId};
 use crate::job::{Job, JobWork};
 use crate::object::{Object, Space};
@@ -62,6 +63,8 @@ pub struct Temporary {
     next: u32,
     /// Shared with the marks that transactions go back to.
     descriptors: Arc<BTreeMap<u32, Descriptor>>,
+    /// The fields that each table's rows may have. A table that was just written has no entry until [`Self::over`].
+    layouts: Arc<BTreeMap<TableId, FieldLayout>>,
     on_commit: BTreeMap<TableId, OnCommit>,
     /// The storages of forgotten tables. Their rows stay until the commit, for a rollback.
     discarded: Vec<TableId>,
@@ -77,8 +80,15 @@ impl Temporary {
             owner: owner.to_owned(),
             notes: Notes::default(),
         };
-        let (descriptors, on_commit) = Default::default();
-        Temporary { schema, next: FIRST_TEMPORARY_OID + 1, descriptors, on_commit, discarded: Vec::new() }
+        let (descriptors, layouts, on_commit) = Default::default();
+        Temporary {
+            schema,
+            next: FIRST_TEMPORARY_OID + 1,
+            descriptors,
+            layouts,
+            on_commit,
+            discarded: Vec::new(),
+        }
     }
 
     /// Whether there is none.
@@ -96,6 +106,7 @@ impl Temporary {
         let storages: Vec<TableId> = self.descriptors.keys().filter_map(|id| self.storage(*id)).collect();
         self.discarded.extend(storages);
         self.descriptors = Arc::default();
+        self.layouts = Arc::default();
         self.on_commit.clear();
     }
 
@@ -138,6 +149,7 @@ impl Temporary {
         for change in changes {
             match change {
                 CatalogChange::CreateTable(t) | CatalogChange::ReplaceTable(t) if t.dropped_at.is_none() => {
+                    Arc::make_mut(&mut self.layouts).remove(&t.id);
                     Arc::make_mut(&mut self.descriptors).insert(t.id.0, Descriptor::Table(t));
                 }
                 CatalogChange::CreateObject(o) | CatalogChange::ReplaceObject(o) => {
@@ -155,6 +167,7 @@ impl Temporary {
 
     fn remove(&mut self, id: u32) {
         Arc::make_mut(&mut self.descriptors).remove(&id);
+        Arc::make_mut(&mut self.layouts).remove(&TableId(id));
         self.on_commit.remove(&TableId(id));
     }
 
@@ -242,7 +255,7 @@ impl Temporary {
     }
 
     /// A catalog with these objects, and without those that it may have from before.
-    pub fn over(&self, catalog: &CatalogSnapshot) -> Arc<CatalogSnapshot> {
+    pub fn over(&mut self, catalog: &CatalogSnapshot) -> Arc<CatalogSnapshot> {
         let old = catalog
             .ids_from(FIRST_TEMPORARY_OID)
             .filter(|id| id.is_temporary() && !self.descriptors.contains_key(&id.0));
@@ -251,39 +264,36 @@ impl Temporary {
         let own = self.descriptors.iter().map(|(id, descriptor)| (*id, Some(descriptor.clone()), None));
         let next = gone.chain([schema]).chain(own).collect();
         let with = catalog.changed(catalog.version(), catalog.read_at(), next);
-        let marked: Vec<_> = self
-            .descriptors
-            .iter()
-            .filter_map(|(id, descriptor)| Some((*id, Some(marked_as_outdated(descriptor, &with)?), None)))
-            .collect();
+        let mut marked = Vec::new();
+        for descriptor in self.descriptors.values() {
+            let Descriptor::Table(written) = descriptor else { continue };
+            let Some(table) = with.table(written.id) else { continue };
+            let layouts = Arc::make_mut(&mut self.layouts);
+            let layout = layouts.entry(written.id).or_insert_with(|| FieldLayout::of(written, &with));
+            if let Some(at) = layout.misfit(&FieldLayout::of(table, &with)) {
+                let mut outdated = TableDesc::clone(table);
+                outdated
+                    .storage_parameters
+                    .push((OUTDATED_COLUMN.to_owned(), table.columns[at].name.clone()));
+                marked.push((written.id.0, Some(Descriptor::Table(Box::new(outdated))), None));
+            }
+        }
         Arc::new(if marked.is_empty() { with } else { with.changed(with.version(), with.read_at(), marked) })
     }
-}
 
-/// The table with [`OUTDATED_COLUMN`], if another session has dropped or retyped a field of its values. That session
-/// cannot see the table, so it neither rewrites the rows nor refuses the change. `written` has the earlier types.
-fn marked_as_outdated(written: &Descriptor, catalog: &CatalogSnapshot) -> Option<Descriptor> {
-    let Descriptor::Table(written) = written else { return None };
-    let table = catalog.table(written.id)?;
-    let (column, _) =
-        written.columns.iter().zip(&table.columns).find(|(old, new)| !keeps_fields(&old.ty, &new.ty))?;
-    let mut marked = TableDesc::clone(table);
-    marked.storage_parameters.push((OUTDATED_COLUMN.to_owned(), column.name.clone()));
-    Some(Descriptor::Table(Box::new(marked)))
-}
-
-/// `true` if the fields within a type, at any depth, have their earlier places and types. They may have new names.
-fn keeps_fields(old: &DataType, new: &DataType) -> bool {
-    let (old, new) = (old.base(), new.base());
-    if let (DataType::Array(old), DataType::Array(new)) = (&old, &new) {
-        return keeps_fields(old, new);
+    /// Notes that rows may get the fields which their types have in `with`, a result of [`Self::over`].
+    ///
+    /// The catalog must not be from within a schema change, because DROP ATTRIBUTE rewrites the rows before the type
+    /// loses its field.
+    pub fn note_fields(&mut self, with: &CatalogSnapshot) {
+        for (id, layout) in Arc::make_mut(&mut self.layouts) {
+            let Some(table) = with.table(*id) else { continue };
+            let now = FieldLayout::of(table, with);
+            if !now.precedes(layout) && layout.misfit(&now).is_none() {
+                *layout = now;
+            }
+        }
     }
-    let (old, new) = (old.fields(), new.fields());
-    old.len() <= new.len()
-        && old.iter().zip(new).enumerate().all(|(at, (was, is))| {
-            let has_moved = new[..at].iter().any(|other| other.name == was.name);
-            !has_moved && was.ty.oid() == is.ty.oid() && keeps_fields(&was.ty, &is.ty)
-        })
 }
 
 impl TableDesc {
@@ -347,28 +357,6 @@ mod tests {
     use crate::DEFAULT_DATABASE;
     use crate::fixture::{log, snapshot};
     use crate::snapshot::Relation;
-
-    #[test]
-    fn stored_fields_may_be_renamed_and_followed_but_not_moved() {
-        use meridian_datum::{Field, UserKind, UserType};
-        let row = |fields: &[(&str, DataType)]| {
-            let fields = fields.iter().map(|(name, ty)| Field::new(*name, ty.clone())).collect();
-            let (name, sql_name, kind) = ("c".to_owned(), "c".to_owned(), UserKind::Composite(fields));
-            DataType::array(DataType::User(Arc::new(UserType {
-                oid: 20_000,
-                array_oid: 20_001,
-                name,
-                sql_name,
-                kind,
-            })))
-        };
-        let int = |name: &'static str| (name, DataType::Int4);
-        let written = row(&[int("a"), int("b")]);
-        assert!(keeps_fields(&written, &row(&[int("old"), int("b"), int("a")])));
-        assert!(!keeps_fields(&written, &row(&[int("b")])));
-        assert!(!keeps_fields(&written, &row(&[int("b"), int("z")])));
-        assert!(!keeps_fields(&written, &row(&[int("a"), ("b", DataType::Text)])));
-    }
 
     #[test]
     fn the_rows_of_discarded_tables_go_at_the_commit() {

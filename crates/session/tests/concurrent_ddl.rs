@@ -110,6 +110,71 @@ async fn a_temporary_table_is_not_misread_after_another_session_drops_a_field() 
     run(&mut b, "DROP TABLE own").await;
 }
 
+/// Types that hold the fields of `c` or `r`: each with a value, and the start of a change of those fields and their noun.
+const HOLDERS: [(&str, &str, &str, &str); 6] = [
+    ("c", "'(1,2)'", "ALTER TYPE c", "ATTRIBUTE"),
+    ("c[]", "ARRAY['(1,2)'::c]", "ALTER TYPE c", "ATTRIBUTE"),
+    ("over_c", "'(1,2)'::c", "ALTER TYPE c", "ATTRIBUTE"),
+    ("around_c", "ROW('(1,2)'::c)", "ALTER TYPE c", "ATTRIBUTE"),
+    ("r", "'(1,2)'", "ALTER TABLE r", "COLUMN"),
+    ("r[]", "ARRAY['(1,2)'::r]", "ALTER TABLE r", "COLUMN"),
+];
+
+#[tokio::test(start_paused = true)]
+async fn a_temporary_table_is_not_misread_after_another_session_replaces_a_field() {
+    for (ty, value, alter, field) in HOLDERS {
+        for is_added_later in [false, true] {
+            let world = World::new().await;
+            let (mut a, mut b) = (world.session().await, world.session().await);
+            run(&mut a, "CREATE TYPE c AS (x int); CREATE TABLE r (x int)").await;
+            run(&mut a, "CREATE DOMAIN over_c AS c; CREATE TYPE around_c AS (f c)").await;
+            let (add, create) =
+                (format!("{alter} ADD {field} y int"), format!("CREATE TEMP TABLE own (v {ty})"));
+            if is_added_later {
+                run(&mut b, &create).await;
+                run(&mut a, &add).await;
+            } else {
+                run(&mut a, &add).await;
+                run(&mut b, &create).await;
+            }
+            run(&mut b, &format!("INSERT INTO own VALUES ({value})")).await;
+            run(&mut a, &format!("{alter} RENAME {field} x TO w")).await;
+            let out = run_block(&mut b, "SELECT v::text FROM own").await;
+            assert!(out.contains("(1,2)"), "{ty}: {out}");
+            if is_added_later {
+                run(&mut a, &format!("{alter} ALTER {field} y TYPE text")).await;
+            } else {
+                run(&mut a, &format!("{alter} DROP {field} y")).await;
+                run(&mut a, &format!("{alter} ADD {field} z int")).await;
+            }
+            let out = run_block(&mut b, "SELECT v::text FROM own").await;
+            assert!(out.contains("ERROR 55000"), "{ty}, {is_added_later}: {out}");
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn temporary_tables_follow_their_own_sessions_changes_of_fields() {
+    let world = World::new().await;
+    let mut a = world.session().await;
+    run(&mut a, "CREATE TYPE c AS (x int, y int, z int)").await;
+    for table in ["one", "two"] {
+        run(&mut a, &format!("CREATE TEMP TABLE {table} (v c)")).await;
+        run(&mut a, &format!("INSERT INTO {table} VALUES ('(1,2,3)')")).await;
+    }
+    for (change, expected) in [
+        ("BEGIN; ALTER TYPE c ADD ATTRIBUTE w int; SELECT * FROM one; ROLLBACK", "(1,2,3)"),
+        ("ALTER TYPE c DROP ATTRIBUTE z", "(1,2)"),
+        ("ALTER TYPE c DROP ATTRIBUTE x", "(2)"),
+    ] {
+        run(&mut a, change).await;
+        for table in ["one", "two"] {
+            let out = run_block(&mut a, &format!("SELECT v::text FROM {table}")).await;
+            assert!(out.contains(expected), "{change}: {out}");
+        }
+    }
+}
+
 #[tokio::test(start_paused = true)]
 async fn a_field_is_dropped_from_a_type_of_which_an_unseen_table_has_a_default() {
     for kind in ["TABLE", "TEMP TABLE"] {

@@ -44,7 +44,9 @@ impl Temporaries {
                 with.clone()
             }
             _ => {
-                let with = self.objects.lock().over(catalog);
+                let mut objects = self.objects.lock();
+                let with = objects.over(catalog);
+                objects.note_fields(&with);
                 *known = Some((catalog.clone(), self.changes, with.clone()));
                 with
             }
