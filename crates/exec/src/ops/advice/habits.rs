@@ -135,7 +135,8 @@ fn spelled(sql: &Sql, catalog: &CatalogSnapshot) -> String {
 
 /// `false` for a change of the schema, whose checks and policies only look like habits.
 fn runs_query(text: &str) -> bool {
-    let words = words(text);
+    // A comment may precede the first word.
+    let words = words(&without_literals(text, usize::MAX));
     let words: Vec<&str> = words.iter().map(String::as_str).collect();
     matches!(words[..], ["select" | "with" | "insert" | "update" | "delete" | "merge", ..])
         || matches!(words[..], ["create", "temp" | "temporary", ..]) && words.contains(&"select")
@@ -300,4 +301,16 @@ fn may_group_by_key(words: &[String], table: &TableDesc) -> bool {
     }
     let mut names = table.key_ordinals().into_iter().map(|ordinal| table.part_name(ordinal).to_lowercase());
     names.all(|name| keys.contains(&name.as_str()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::runs_query;
+
+    #[test]
+    fn a_comment_does_not_decide_whether_a_statement_is_a_query() {
+        assert!(runs_query("/* app */ SELECT * FROM t FOR UPDATE"));
+        assert!(runs_query("-- name: Poll\nselect * from t for update"));
+        assert!(!runs_query("/* update */ ALTER TABLE t ADD CHECK (a < b)"));
+    }
 }
