@@ -134,6 +134,20 @@ fn a_repair_reads_only_the_marked_slots() {
     assert_eq!(exists, [false, true, true, true, true].map(Some));
 }
 
+#[test]
+fn the_values_of_a_long_fetch_share_allocations_and_keep_no_page_alive() {
+    let store = Store::loaded();
+    assert!(store.scans_right(store.now(), 999));
+    let mut kept = KeptRows::new(&store, ts(store.now()), None, None).unwrap();
+    let values: Vec<Bytes> = (0..KEYS).step_by(2).map(|key| kept.get(&[key]).unwrap().unwrap()).collect();
+    assert!(values.iter().zip(1_u64..).all(|(value, at)| value[..] == at.to_be_bytes()));
+
+    let alone = values.iter().filter(|value| value.is_unique()).count();
+    assert!(values[0].is_unique() && alone < values.len() / 10, "{alone} values have their own allocation");
+    let page = store.pages.find(None, &version::encode(&[0], ts(1))).unwrap();
+    assert!(values.iter().zip(page.rows.iter()).all(|(value, (_, own))| value.as_ptr() != own.as_ptr()));
+}
+
 /// The page is older than a split at the key 120. Only the right shard knows that its version is hidden.
 #[test]
 fn a_repair_does_not_show_the_hidden_versions_of_another_shard() {
