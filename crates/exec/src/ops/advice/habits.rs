@@ -139,7 +139,8 @@ fn runs_query(text: &str) -> bool {
     let words = words(&without_literals(text, usize::MAX));
     let words: Vec<&str> = words.iter().map(String::as_str).collect();
     matches!(words[..], ["select" | "with" | "insert" | "update" | "delete" | "merge", ..])
-        || matches!(words[..], ["create", "temp" | "temporary", ..]) && words.contains(&"select")
+        || matches!(words[..], ["create", "temp" | "temporary" | "unlogged" | "table", ..])
+            && words.contains(&"select")
 }
 
 fn may_matter(text: &str) -> bool {
