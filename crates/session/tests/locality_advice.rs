@@ -215,6 +215,15 @@ async fn known_statements_and_routines_keep_their_keys_and_queues() {
             "app_card app_workspace",
         ),
         ("copy (select title from app_board group by id) to stdout", "app_card app_workspace"),
+        (
+            "create function titles() returns table (i int, t text) language sql as 'select id as k, title from app_board group by k'",
+            "app_card app_workspace",
+        ),
+        (
+            r#"alter table app_board rename to "App board";
+               create function titles() returns setof text language sql as 'select title from "App board" group by id'"#,
+            "app_card app_workspace",
+        ),
         ("create table titles as select title from app_board group by id", "app_card app_workspace"),
         (
             "create temp table ids (i int); select title from app_board, ids group by id",

@@ -113,7 +113,12 @@ fn ranked_names(text: &str) -> Vec<String> {
 }
 
 fn named_in<'a>(words: &[String], tables: &[&'a TableDesc]) -> Vec<&'a TableDesc> {
-    tables.iter().copied().filter(|table| words.contains(&table.name.to_lowercase())).collect()
+    // A quoted name may have several words, or none.
+    let is_named = |table: &&TableDesc| {
+        let name = self::words(&table.name);
+        name.is_empty() || words.windows(name.len()).any(|window| window == name)
+    };
+    tables.iter().copied().filter(is_named).collect()
 }
 
 /// A stored text with the present names of relations and columns in place of their marks.
@@ -292,7 +297,8 @@ fn owner_of(table: &TableDesc) -> Option<ColumnId> {
     table.primary.columns.first().filter(|_| table.primary.columns.len() > 1).map(|part| part.column)
 }
 
-/// `true` if the columns of the table's key follow a GROUP BY, or are among the results of one that has a position.
+/// `true` if the columns of the table's key follow a GROUP BY, also behind an alias, or are among the results of one
+/// that has a position.
 fn may_group_by_key(words: &[String], table: &TableDesc) -> bool {
     let Some(at) = words.windows(GROUPS.len()).position(|window| window == GROUPS) else { return false };
     let words: Vec<&str> = words.iter().map(String::as_str).collect();
@@ -300,7 +306,11 @@ fn may_group_by_key(words: &[String], table: &TableDesc) -> bool {
     if keys.first().copied().is_some_and(is_position) {
         keys.extend(results(&words));
     }
-    let mut names = table.key_ordinals().into_iter().map(|ordinal| table.part_name(ordinal).to_lowercase());
+    let aliases = words.windows(3).filter(|three| three[1] == "as" && keys.contains(&three[2]));
+    let aliased: Vec<&str> = aliases.map(|three| three[0]).collect();
+    keys.extend(aliased);
+    let mut names =
+        table.key_ordinals().into_iter().flat_map(|ordinal| self::words(&table.part_name(ordinal)));
     names.all(|name| keys.contains(&name.as_str()))
 }
 
