@@ -8,12 +8,15 @@ use std::collections::BTreeMap;
 
 use meridian_mvcc::{Marks, ScanOptions, look, scan};
 use meridian_storage::{Reader, StorageError};
-use meridian_types::{Key, Span, Timestamp};
+use meridian_types::{Key, KeyValues, Span, Timestamp};
 
 use crate::planted::Planted;
 use crate::reads::rest_after;
 use crate::replica::{Replica, Step};
 use crate::{ReadOp, ReadResult, RequestId, Serve, TxnRef};
+
+/// A short scan that finds only rows from after its snapshot looks at so many. Each would otherwise cost a request.
+const SEARCH_ROWS: usize = 256;
 
 impl Replica {
     /// Hands a read to the driver, once its snapshot can no longer change.
@@ -59,16 +62,44 @@ pub(crate) fn read(
 }
 
 fn page(reader: &dyn Reader, snapshot: &ScanOptions<'_>, own: &Marks) -> Result<ReadResult, StorageError> {
+    let (mut rows, mut resume) = overlaid(reader, snapshot, own)?;
+    if rows.is_empty() && resume.is_some() && snapshot.limit_rows < SEARCH_ROWS {
+        (rows, resume) = overlaid(reader, &ScanOptions { limit_rows: SEARCH_ROWS, ..*snapshot }, own)?;
+    }
+    if rows.len() > snapshot.limit_rows {
+        rows = rows.iter().take(snapshot.limit_rows).collect();
+        resume = match rows.last() {
+            Some((last, _)) => rest_after(snapshot.span, &Key::copy_from(last), snapshot.reverse),
+            None => Some(snapshot.span.clone()),
+        };
+    }
+    Ok(ReadResult::Rows { rows, resume })
+}
+
+/// The first rows of the span, and its rest. They may be more or fewer than the limit.
+fn overlaid(
+    reader: &dyn Reader,
+    snapshot: &ScanOptions<'_>,
+    own: &Marks,
+) -> Result<(KeyValues, Option<Span>), StorageError> {
     let now = scan(reader, &ScanOptions { at: Timestamp::MAX, marks: Some(own), ..*snapshot })?;
     if now.newest <= snapshot.at {
-        return Ok(ReadResult::Rows { rows: now.rows, resume: now.resume });
+        return Ok((now.rows, now.resume));
     }
-    let then = scan(reader, snapshot)?;
-    // Only the keys that both pages cover are known.
-    let rests = now.resume.into_iter().chain(then.resume);
-    let mut resume: Option<Span> = match snapshot.reverse {
-        false => rests.min_by_key(|rest| rest.start.clone()),
-        true => rests.max_by_key(|rest| (rest.end.is_none(), rest.end.clone())),
+    // Only the keys that both pages cover are known, so the second scan ends with the first.
+    let span = snapshot.span;
+    let covered = match &now.resume {
+        None => span.clone(),
+        Some(rest) if snapshot.reverse => {
+            span.starting_at(rest.end.clone().expect("the rest of a descending scan has an end"))
+        }
+        Some(rest) => span.ending_at(Some(rest.start.clone())),
+    };
+    let then = scan(reader, &ScanOptions { span: &covered, ..*snapshot })?;
+    let resume = match then.resume {
+        None => now.resume,
+        Some(rest) if snapshot.reverse => Some(span.ending_at(rest.end)),
+        Some(rest) => Some(span.starting_at(rest.start)),
     };
     let mut both = BTreeMap::new();
     for (side, rows) in [&now.rows, &then.rows].into_iter().enumerate() {
@@ -88,11 +119,5 @@ fn page(reader: &dyn Reader, snapshot: &ScanOptions<'_>, own: &Marks) -> Result<
     if snapshot.reverse {
         rows.reverse();
     }
-    if rows.len() > snapshot.limit_rows {
-        rows.truncate(snapshot.limit_rows);
-        resume = rows
-            .last()
-            .and_then(|(last, _)| rest_after(snapshot.span, &Key::copy_from(last), snapshot.reverse));
-    }
-    Ok(ReadResult::Rows { rows: rows.into_iter().collect(), resume })
+    Ok((rows.into_iter().collect(), resume))
 }

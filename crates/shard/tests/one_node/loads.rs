@@ -367,6 +367,24 @@ fn a_load_reads_its_writes_over_a_snapshot_and_locks_nothing() {
     assert_eq!(lost.err(), Some(aborted(AbortReason::LocksLost)));
 }
 
+#[test]
+fn a_short_scan_of_a_load_passes_many_newer_rows_in_one_request() {
+    let mut shard = Shard::new();
+    let at = shard.commit(blind(1), vec![put("k", "old")]).unwrap();
+    let txn = load(&mut shard, 10, vec![put("l", "own")]);
+    let newer = ["a", "x"].into_iter().flat_map(|side| (10..60).map(move |n| format!("{side}{n}")));
+    shard.commit(blind(20), newer.map(|k| put(&k, "new")).collect()).unwrap();
+    for (reverse, first) in [(false, "k"), (true, "l")] {
+        let span = Span::new(key("a"), Some(key("zz")));
+        let ops = vec![ReadOp::Scan { span, reverse, limit_rows: 1, limit_bytes: 1 << 20 }];
+        let answer = shard.call(Request::Read { mode: ReadMode::Own { txn, at, below_layer: 1 }, ops });
+        let Ok(Response::Read { mut results, .. }) = answer else { panic!("the read has failed") };
+        let ReadResult::Rows { rows, .. } = results.remove(0) else { panic!("no rows") };
+        let found: Vec<Key> = rows.iter().map(|(k, _)| Key::copy_from(k)).collect();
+        assert_eq!(found, [key(first)]);
+    }
+}
+
 /// Each row has its own history: five writers in turn leave it alone, write it or delete it, by the digits of its number.
 #[test]
 fn a_load_reads_every_history_of_a_row_as_its_snapshot_and_layers_have_it() {
