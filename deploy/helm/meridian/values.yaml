@@ -8,6 +8,7 @@ image:
   repository: meridian
   # The default is the chart's version.
   tag: ""
+  # As in [{name: registry}].
   pullSecrets: []
 
 # The zones in which the nodes may run; all if there are none here. Nodes spread evenly over them.

@@ -5,7 +5,8 @@
 {{- range (lookup "batch/v1" "Job" .Release.Namespace "").items }}
 {{- if and (eq (dig "metadata" "labels" "initialises" "" .) $name) (not .status.succeeded) }}{{ $initialises = true }}{{ end }}
 {{- end }}
-{{- $backups := .Values.backups }}
+{{- /* Helm drops a value that is left blank, and the job would get "<nil>". */}}
+{{- $backups := merge (dict) .Values.backups (dict "location" "" "every" "" "keep" "") }}
 # It is no hook: `--wait` runs those once the pods are ready, and they are not before the init.
 apiVersion: batch/v1
 kind: Job
