@@ -236,8 +236,8 @@ fn not_ready(is_utc: bool, awaited: &[NodeId]) -> String {
                 .to_owned()
         }
         _ if is_utc => format!(
-            "the source stays, because of {}: each node must run with --time-masters or --clock, and have a bound on \
-             UTC within 250 ms of the cluster's time",
+            "the source stays, because of {}: each node must run with --time-masters or --clock system, and have a \
+             bound on UTC within 250 ms of the cluster's time",
             list(awaited)
         ),
         _ => format!("the source stays, because of {}: each node must run, and answer", list(awaited)),
