@@ -1,4 +1,6 @@
 {{- $name := include "meridian.name" . }}
+{{- /* Kubernetes adds 11 characters for a label of the pods, and makes no pod if that exceeds 63. */}}
+{{- if gt (len $name) 52 }}{{ fail (printf "the name %s has over 52 characters. Choose a shorter name for the release" $name) }}{{ end }}
 {{- /* An install decommissions nothing, so the shards of the nodes that it leaves out could lack a quorum. */}}
 {{- $surplus := printf "data-%s-%d" $name (int .Values.nodes) }}
 {{- if and .Release.IsInstall (lookup "v1" "PersistentVolumeClaim" .Release.Namespace $surplus) }}
