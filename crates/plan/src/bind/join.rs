@@ -15,6 +15,21 @@ use crate::logical::{ColId, Rel};
 use crate::parse::markers::join_alias;
 use crate::physical::JoinKind;
 
+/// The ON, USING or NATURAL of an inner or outer join.
+pub(super) fn constraint_of(operator: &JoinOperator) -> Option<&JoinConstraint> {
+    use JoinOperator as J;
+    match operator {
+        J::Join(c)
+        | J::Inner(c)
+        | J::Left(c)
+        | J::LeftOuter(c)
+        | J::Right(c)
+        | J::RightOuter(c)
+        | J::FullOuter(c) => Some(c),
+        _ => None,
+    }
+}
+
 /// The columns in stored SQL that go by their current names in a table or a view. The text gives the others their
 /// names, as it does to those of a subquery. USING has marks for the former and names for the latter.
 #[derive(Debug, Default)]

@@ -7,6 +7,7 @@ use meridian_catalog::{ColumnList, Listed, Mark, ObjectId};
 use meridian_datum::Result;
 use sqlparser::ast::{JoinConstraint, JoinOperator, ObjectName, TableFactor, TableWithJoins};
 
+use super::join::constraint_of;
 use super::scope::{FromScope, ScopeColumn, ScopeTable};
 use super::text::TableName;
 use super::{Resolver, names_of};
@@ -15,7 +16,7 @@ use crate::logical::ColSet;
 /// The relation and the number of the column that a mark stands for.
 type Origin = (u32, i16);
 
-/// What the search has seen of one stored query.
+/// The state of the search in one stored query.
 #[derive(Debug, Default)]
 pub(super) struct StrayMarks {
     pub(super) any: bool,
@@ -113,16 +114,5 @@ fn keeps_names(list: &str) -> bool {
 }
 
 fn using_list(operator: &JoinOperator) -> &[ObjectName] {
-    use JoinOperator as J;
-    let (J::Join(c)
-    | J::Inner(c)
-    | J::Left(c)
-    | J::LeftOuter(c)
-    | J::Right(c)
-    | J::RightOuter(c)
-    | J::FullOuter(c)) = operator
-    else {
-        return &[];
-    };
-    if let JoinConstraint::Using(names) = c { names.as_slice() } else { &[] }
+    if let Some(JoinConstraint::Using(names)) = constraint_of(operator) { names.as_slice() } else { &[] }
 }

@@ -9,6 +9,7 @@ use super::node::{JOIN, Node, STEP};
 use super::{Choice, Writer};
 use crate::bind::arguments::{in_order, without_variadic};
 use crate::bind::from::alias_of;
+use crate::bind::join::constraint_of;
 use crate::bind::{name_of, names_of, position_of};
 use crate::parse::markers::{defined_column, is_rows_from, join_alias};
 
@@ -58,17 +59,7 @@ impl<'q> Writer<'_, 'q> {
 
     /// The same, followed by the alias behind USING.
     fn using_list(&self, join: &ast::Join, left: &[&'q TableFactor]) -> Result<Vec<String>> {
-        use JoinOperator as J;
-        let (J::Join(c)
-        | J::Inner(c)
-        | J::Left(c)
-        | J::LeftOuter(c)
-        | J::Right(c)
-        | J::RightOuter(c)
-        | J::FullOuter(c)) = &join.join_operator
-        else {
-            return Ok(Vec::new());
-        };
+        let Some(c) = constraint_of(&join.join_operator) else { return Ok(Vec::new()) };
         self.joined_by(c, &join.relation, left)
     }
 
