@@ -169,7 +169,7 @@ fn flag_value(value: &toml::Value) -> Option<Option<String>> {
 mod tests {
     use super::*;
 
-    /// What becomes of a command line, with a file and with these variables. Warnings follow on lines of their own.
+    /// The expanded command line, given a file and these variables. Warnings follow on lines of their own.
     fn expanded(line: &str, file: &str, variables: &[&str]) -> String {
         let path = std::env::temp_dir().join(format!("meridian-config-{:?}", std::thread::current().id()));
         std::fs::write(&path, file).unwrap();

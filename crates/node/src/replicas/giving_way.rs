@@ -47,13 +47,13 @@ impl Causes {
 
     /// A new leader serves once it has applied its first entry, which a full disk refuses. So a campaign could only take
     /// the votes from other voters, and for ever if the candidate lags. A leader hands over instead (`upkeep::relief`).
-    fn is_room(&self, core: &Core) -> bool {
+    fn lacks_room(&self, core: &Core) -> bool {
         self.is_full && !core.is_leading
     }
 
     /// The input for a replica that does not do what these causes ask.
     fn input_for(&self, core: &Core) -> Option<Input> {
-        let gives_way = self.is_disk(core) || self.is_links(core) || self.is_room(core);
+        let gives_way = self.is_disk(core) || self.is_links(core) || self.lacks_room(core);
         (gives_way != core.replica.gives_way()).then_some(Input::GiveWay(gives_way))
     }
 }
