@@ -87,25 +87,15 @@ tunable! {
 
 /// Refuses a statement that would be too deep; says whether it is deep.
 pub(super) fn check(tokens: &[TokenWithSpan]) -> Result<bool> {
-    check_by(tokens, Level::depth, |threshold, amount| threshold.is_exceeded_by(amount))
+    check_by(tokens, |threshold, amount| threshold.is_exceeded_by(amount))
 }
 
 /// Like [`check`], by the thresholds of a release. They decide which definitions are refused, so no variant lowers them.
 pub(super) fn check_as_usual(tokens: &[TokenWithSpan]) -> Result<bool> {
-    check_by(tokens, Level::depth, |threshold, amount| amount > threshold.usual())
+    check_by(tokens, |threshold, amount| amount > threshold.usual())
 }
 
-/// Like [`check_as_usual`], where the operators in each pair of parentheses count by themselves.
-pub(super) fn check_each_level(tokens: &[TokenWithSpan]) -> Result<bool> {
-    check_by(tokens, |level| level.own, |threshold, amount| amount > threshold.usual())
-}
-
-/// `counted` gives the operators that may make a statement deep.
-fn check_by(
-    tokens: &[TokenWithSpan],
-    counted: impl Fn(&Level) -> Depth,
-    exceeds: impl Fn(Tunable<usize>, usize) -> bool,
-) -> Result<bool> {
+fn check_by(tokens: &[TokenWithSpan], exceeds: impl Fn(Tunable<usize>, usize) -> bool) -> Result<bool> {
     let mut is_deep = false;
     let mut levels: Vec<Level> = vec![Level::default()];
     let mut prefixes = 0usize;
@@ -162,25 +152,7 @@ fn check_by(
                 | Keyword::ELSE => level.begin_expression(),
                 // The dialect reads a column definition list as a postfix operator.
                 Keyword::AS if previous == Some(&Token::RParen) => level.own.chain += 1,
-                // Operators that are words.
-                Keyword::COLLATE
-                | Keyword::IS
-                | Keyword::NOTNULL
-                | Keyword::IN
-                | Keyword::LIKE
-                | Keyword::ILIKE
-                | Keyword::RLIKE
-                | Keyword::REGEXP
-                | Keyword::SIMILAR
-                | Keyword::GLOB
-                | Keyword::MEMBER
-                | Keyword::MATCH
-                | Keyword::OVERLAPS
-                | Keyword::OPERATOR
-                | Keyword::DIV
-                | Keyword::XOR
-                | Keyword::AT => level.own.chain += 1,
-                _ if is_word(&t.token, "ISNULL") => level.own.chain += 1,
+                keyword if is_operator(keyword) || is_word(&t.token, "ISNULL") => level.own.chain += 1,
                 _ => {}
             },
             Token::Minus | Token::Plus | Token::Tilde => {
@@ -197,8 +169,7 @@ fn check_by(
         is_name = matches!(t.token, Token::Period | Token::DoubleColon)
             || !is_name && (is_word(&t.token, "AS") || is_word(&t.token, "COLLATE"));
         prefixes = if is_prefix { prefixes + 1 } else { 0 };
-        let level = levels.last().expect("the outermost level stays");
-        let (depth, operators) = (level.depth(), counted(level));
+        let depth = levels.last().expect("the outermost level stays").depth();
         let too_deep = levels.len() > NESTING_MAX
             || prefixes > NESTING_MAX
             || set_operations > SET_OPERATIONS_MAX
@@ -210,10 +181,34 @@ fn check_by(
         is_deep |= exceeds(DEEP_NESTING, levels.len())
             || exceeds(DEEP_NESTING, prefixes)
             || exceeds(DEEP_CHAIN, set_operations)
-            || exceeds(DEEP_CONDITIONS, operators.conditions)
-            || exceeds(DEEP_CHAIN, operators.chain);
+            || exceeds(DEEP_CONDITIONS, depth.conditions)
+            || exceeds(DEEP_CHAIN, depth.chain);
     }
     Ok(is_deep)
+}
+
+/// `true` for the words that stand between or behind operands, other than NOT, BETWEEN, AND and OR.
+pub(super) fn is_operator(keyword: Keyword) -> bool {
+    matches!(
+        keyword,
+        Keyword::COLLATE
+            | Keyword::IS
+            | Keyword::NOTNULL
+            | Keyword::IN
+            | Keyword::LIKE
+            | Keyword::ILIKE
+            | Keyword::RLIKE
+            | Keyword::REGEXP
+            | Keyword::SIMILAR
+            | Keyword::GLOB
+            | Keyword::MEMBER
+            | Keyword::MATCH
+            | Keyword::OVERLAPS
+            | Keyword::OPERATOR
+            | Keyword::DIV
+            | Keyword::XOR
+            | Keyword::AT
+    )
 }
 
 /// `54001`
