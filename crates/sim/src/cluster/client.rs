@@ -176,6 +176,8 @@ enum Stage {
     Comparing,
     /// Sends writes ahead.
     Hiding,
+    /// Has opened a mark, and makes the file for it.
+    Sorting(Timestamp),
     Committing,
     /// Asks for votes: of all shards but the coordinator's, or, before one round, of those that were only read.
     Preparing,
@@ -365,10 +367,14 @@ impl Client {
                     self.next_read(w);
                 }
                 Stage::Thinking(until) if until <= w.now => self.finish_txn(w),
+                Stage::Sorting(until) if until <= w.now => self.send_file(w),
                 Stage::Dawdling(until) if until <= w.now => self.send_decide(w),
                 Stage::Passing { s, until } if until <= w.now => self.wait_past(s, w),
                 Stage::Passing { until, .. } => w.sleep(until.since(w.now)),
-                Stage::Hesitating(until) | Stage::Thinking(until) | Stage::Dawdling(until) => {
+                Stage::Hesitating(until)
+                | Stage::Thinking(until)
+                | Stage::Sorting(until)
+                | Stage::Dawdling(until) => {
                     w.sleep(until.since(w.now));
                 }
                 _ => {}

@@ -112,6 +112,7 @@ impl Client {
                 | Stage::Thinking(_)
                 | Stage::Comparing
                 | Stage::Hiding
+                | Stage::Sorting(_)
                 | Stage::Preparing
                 | Stage::Dawdling(_) => self.abort(w),
                 Stage::Passing { .. } => panic!("all have voted, so that no call is open"),
@@ -168,7 +169,11 @@ impl Client {
                 Stage::Settling | Stage::Withdrawing => self.on_settled(answer, w),
                 Stage::Asking => self.on_outcome(&call, answer, w),
                 Stage::Resolving => self.on_resolved(w),
-                Stage::Hesitating(_) | Stage::Thinking(_) | Stage::Dawdling(_) | Stage::Passing { .. } => {}
+                Stage::Hesitating(_)
+                | Stage::Thinking(_)
+                | Stage::Sorting(_)
+                | Stage::Dawdling(_)
+                | Stage::Passing { .. } => {}
             },
         }
     }

@@ -21,6 +21,9 @@ enum Way {
     Chunk,
 }
 
+/// A gateway may take this long to make a file. Others can commit a write of its key meanwhile, since a mark locks nothing.
+const SORTING_MAX: Duration = Duration::from_millis(200);
+
 /// A file of one write.
 fn file_of(key: &Key, mark: Timestamp, value: &[u8]) -> Bytes {
     let mut keys = std::iter::once(key.as_bytes());
@@ -157,6 +160,16 @@ impl Client {
             (Some(_), _) => return self.abort(w),
             (None, _) => return self.end_part(w),
         }
+        if matches!(next, Some(Way::File(_))) && w.rng.chance(1, 4) {
+            let pause = Duration::from_micros(w.rng.below(SORTING_MAX.as_micros()));
+            self.txn().stage = Stage::Sorting(w.now + pause);
+            return w.sleep(pause);
+        }
+        self.continue_load(w);
+    }
+
+    pub(super) fn send_file(&mut self, w: &mut World<'_>) {
+        self.txn().stage = Stage::Hiding;
         self.continue_load(w);
     }
 
