@@ -3,6 +3,8 @@
 //! That saves the call, and lets indexes and generated columns have such functions. Their expressions are computed wherever a
 //! row is written, where no statement can run.
 
+use std::sync::Arc;
+
 use meridian_catalog::{Language, RoutineDesc, RoutineVolatility};
 use meridian_datum::{CastContext, DataType};
 use meridian_types::Gate;
@@ -12,6 +14,8 @@ use super::constructs::is_present;
 use super::expr::{disjunction, negate, strip_nested};
 use crate::PlanContext;
 use crate::expr::Expr;
+use crate::parse::ParsedStatement;
+use crate::parse::program_bound::BoundedQuery;
 use crate::planner::only_value;
 use crate::routine::syntax::Action;
 use crate::routine::{BodyNames, Routine, Variable, VariableRow, Variables, parse_body};
@@ -120,11 +124,11 @@ impl Binder<'_> {
         if self.keeps_calls || !is_plain || is_nested || !args.iter().all(Expr::is_pure) {
             return None;
         }
-        let mut body = self.body_of(routine)?;
-        crate::collated::unlabel(&mut body);
-        if parts(&body, &|at| parts(&args[at], &|_| 1)) > PARTS_MAX {
-            return None;
-        }
+        let mut body = self.parsed_body(desc)?.bind(|statement| {
+            let mut body = self.body_of(routine, statement)?;
+            crate::collated::unlabel(&mut body);
+            (parts(&body, &|at| parts(&args[at], &|_| 1)) <= PARTS_MAX).then_some(body)
+        })?;
         // IS NULL also holds for a row of NULLs. Indexes have entries by that test until the upgrade is finished.
         let tells_rows = self.ctx.snapshot.has(Gate::Sql6);
         let is_null = |a: &Expr| match a.ty() {
@@ -170,21 +174,24 @@ impl Binder<'_> {
         }
     }
 
-    /// The body over its parameters. One that is wrong gives `None`, and its error when it is called.
-    fn body_of(&mut self, routine: &Routine) -> Option<Expr> {
-        let Routine { desc, result, .. } = routine;
-        let snapshot = self.ctx.snapshot;
+    /// The body as a query, which is parsed once for each snapshot.
+    fn parsed_body(&self, desc: &RoutineDesc) -> Option<Arc<BoundedQuery>> {
         if self.ctx.body_rules.may_change(&desc.body) {
             return None;
         }
         let text = query_of(desc)?;
-        let parse = || crate::parse::parse(&text);
-        let mut statements = snapshot.derived.get_or_make((desc.head.id.0, 0), parse).ok()?;
+        let parse = || BoundedQuery::parse(&text).map(|query| query.map(Arc::new));
+        let make = || parse().map(|query| (text.clone(), query));
+        let known = self.ctx.snapshot.derived.get_or_make((desc.head.id.0, 0), make).ok()?;
+        let (source, query) = &*known;
         // CREATE OR REPLACE may bind a body that is not the snapshot's.
-        if *statements.first()?.source != *text {
-            statements = parse().ok()?.into();
-        }
-        let [statement] = statements.as_slice() else { return None };
+        if *source == text { query.clone() } else { parse().ok()? }
+    }
+
+    /// The body over its parameters. One that is wrong gives `None`, and its error when it is called.
+    fn body_of(&mut self, routine: &Routine, statement: &ParsedStatement) -> Option<Expr> {
+        let Routine { desc, result, .. } = routine;
+        let snapshot = self.ctx.snapshot;
         let schema = snapshot.schema_by_id(desc.head.schema)?;
         // Stored SQL has no search path, also while it is being defined.
         let is_stored = self.findings.is_some() || self.ctx.search_path.is_empty();
@@ -204,7 +211,7 @@ impl Binder<'_> {
             variables: &variables,
             ..self.ctx.clone()
         };
-        let mut inner = Binder::new(&ctx, &text);
+        let mut inner = Binder::new(&ctx, &statement.source);
         inner.nesting = self.nesting.for_inlined(desc.head.id);
         inner.keeps_setting_reads = self.keeps_setting_reads;
         inner.draft.collations.in_unmarked_body = routine.has_unicode_cases;

@@ -17,8 +17,9 @@ use super::{Binder, VariableType, plan_type};
 use crate::expr::Expr;
 use crate::lower::Lowerer;
 use crate::needs::Need;
-use crate::parse::{ParsedStatement, is_too_deep_for_program};
-use crate::planner::{DEEP_STACK, only_value};
+use crate::parse::ParsedStatement;
+use crate::parse::program_bound::BoundedQuery;
+use crate::planner::only_value;
 use crate::routine::program::{Op, Program};
 use crate::routine::syntax::{Action, Block, Declared, Level, Over, Raise, Source, Sql, Step, Target};
 use crate::routine::{Routine, Variable, Variables, parse_body};
@@ -221,15 +222,7 @@ impl Compiler<'_> {
 
     /// The value of a query that reads no table.
     fn query_value(&self, text: &str, to: Option<&DataType>, taken: Taken) -> Option<Expr> {
-        let mut statements = crate::parse::parse(text).ok()?;
-        let [statement] = statements.as_mut_slice() else { return None };
-        if !std::mem::take(&mut statement.is_deep) {
-            return self.statement_value(statement, text, to, taken);
-        }
-        if is_too_deep_for_program(text).ok()? {
-            return None;
-        }
-        stacker::maybe_grow(DEEP_STACK / 2, DEEP_STACK, || self.statement_value(statement, text, to, taken))
+        BoundedQuery::parse(text).ok()??.bind(|statement| self.statement_value(statement, text, to, taken))
     }
 
     /// The same for a parsed query, on a stack that has room for it.

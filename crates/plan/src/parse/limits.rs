@@ -188,7 +188,7 @@ fn check_by(tokens: &[TokenWithSpan], exceeds: impl Fn(Tunable<usize>, usize) ->
 }
 
 /// `true` for the words that stand between or behind operands, other than NOT, BETWEEN, AND and OR.
-pub(super) fn is_operator(keyword: Keyword) -> bool {
+fn is_operator(keyword: Keyword) -> bool {
     matches!(
         keyword,
         Keyword::COLLATE

@@ -52,7 +52,7 @@ mod placement;
 pub(crate) mod plpgsql;
 mod policies;
 mod pretty;
-mod program_bound;
+pub(crate) mod program_bound;
 mod publications;
 mod range_types;
 mod rebuild;
@@ -377,11 +377,6 @@ pub(crate) fn parse_type(sql: &str) -> Result<sqlparser::ast::DataType> {
 /// `true` if binding the expression needs a large stack.
 pub(crate) fn is_deep_expression(sql: &str) -> Result<bool> {
     limits::check_as_usual(&lexer::tokens(sql)?)
-}
-
-/// `true` if a query is too deep for the body of a function that an index or a generated column calls.
-pub(crate) fn is_too_deep_for_program(sql: &str) -> Result<bool> {
-    Ok(program_bound::is_exceeded(&lexer::tokens(sql)?))
 }
 
 pub(crate) fn parser(tokens: Vec<TokenWithSpan>) -> Parser<'static> {
