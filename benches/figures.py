@@ -3,7 +3,7 @@
 `make figures` runs this.
 
 Without names it runs all sections of that page, in about ten minutes on two cores. The other sections write to their
-feature's page, and `headlines` to the README. The pages are written after each section,
+feature's page, and `headlines` and `growth` to the README. The pages are written after each section,
 and a section that fails keeps its earlier figures.
 Needs what `tools/setup figures` installs. MERIDIAN_BIN chooses the binary.
 """
@@ -55,6 +55,7 @@ RESULTS = ROOT / "benches/figures.json"
 PAGE = "docs/reference/performance.md"
 SECTIONS = {
     "headlines": headlines.HEADLINES,
+    "growth": growth.GROWTH,
     "spread": clusters.SPREAD,
     "scale": scale.SCALE,
     "threads": threads.THREADS,
@@ -70,7 +71,6 @@ SECTIONS = {
     "failover": clusters.FAILOVER,
     "own-time": own_time.OWN_TIME,
     "regions": regions.REGIONAL,
-    "growth": growth.GROWTH,
     "shards": clusters.SHARDS,
     "priorities": neighbours.PRIORITIES,
     "encryption": clusters.ENCRYPTION,

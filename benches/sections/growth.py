@@ -1,4 +1,4 @@
-"""The orders that a shop takes while its cluster of small machines grows from three nodes to nine."""
+"""The orders that a shop takes on small machines: on PostgreSQL, and while a cluster grows from three nodes to nine."""
 
 import contextlib
 import os
@@ -8,9 +8,10 @@ import tempfile
 from collections.abc import Iterator
 from pathlib import Path
 
+import psutil
 from servers.group import sql
 from servers.meridian import Meridian
-from servers.postgres import PROGRAMS
+from servers.postgres import PROGRAMS, Postgres
 
 from . import families, scale
 from .contest import start, statements_of
@@ -45,21 +46,24 @@ def machines() -> Iterator[list[Path]]:
         yield groups
 
 
-def confine(cluster: Meridian, node: int, group: Path) -> None:
+def confine(server: psutil.Process, group: Path) -> None:
     quota = int(CORES * PERIOD_MICROS)
     if (group / "cpu.cfs_quota_us").exists():
         (group / "cpu.cfs_period_us").write_text(str(PERIOD_MICROS))
         (group / "cpu.cfs_quota_us").write_text(str(quota))
     else:
         (group / "cpu.max").write_text(f"{quota} {PERIOD_MICROS}")
-    (group / "cgroup.procs").write_text(str(cluster.processes[f"node{node}"].pid))
+    for process in [server, *server.children(recursive=True)]:
+        # One of PostgreSQL's may have ended meanwhile.
+        with contextlib.suppress(ProcessLookupError):
+            (group / "cgroup.procs").write_text(str(process.pid))
 
 
 def turn_seconds(size: Size) -> int:
     return 2 if size.small_warehouses else 20
 
 
-def turn(size: Size, cluster: Meridian, script: Path) -> tuple[float, float, int]:
+def turn(size: Size, urls: list[str], script: Path) -> tuple[float, float, int]:
     """Orders a second, the seconds of the longest order, and the number of orders that the client had to retry."""
     seconds = turn_seconds(size)
     with tempfile.TemporaryDirectory() as logs:
@@ -68,7 +72,7 @@ def turn(size: Size, cluster: Meridian, script: Path) -> tuple[float, float, int
                    "--random-seed=rand",
                    f"-c{1 if size.small_warehouses else CLIENTS_A_NODE}", "--log", f"--log-prefix={logs}/orders"]
         clients = [subprocess.Popen([*command, url], stdout=subprocess.DEVNULL, stderr=subprocess.PIPE, text=True)
-                   for url in cluster.urls]
+                   for url in urls]
         errors = "".join(client.communicate()[1] for client in clients)
         orders = [line.split() for log in Path(logs).iterdir() for line in log.read_text().splitlines()]
     # A line has the order's microseconds, or the word for its failure, and ends with its retries.
@@ -78,51 +82,63 @@ def turn(size: Size, cluster: Meridian, script: Path) -> tuple[float, float, int
     return len(orders) / seconds, longest, sum(order[-1] != "0" for order in orders)
 
 
-def grow(size: Size, port: int, is_advised: bool) -> list[float]:
-    """The rates on three nodes and on nine, the worst rate on nine, the longest order, the retries and the shards."""
+def create_shop(size: Size, url: str, script: Path, by_tenant: bool) -> None:
+    """Also writes pgbench's script of an order."""
+    if by_tenant:
+        families.create_shop(url, families.sellers(size))
+        script.write_text(f"\\set seller random(0, {families.sellers(size) - 1})\n{families.ORDER}")
+    else:
+        sql(url, *statements_of("shop-schema.sql"))
+        script.write_text(scale.ORDER)
+
+
+def on_postgres(size: Size, port: int, by_tenant: bool) -> float:
+    """The rate of a primary with two quorum standbys, under the clients of three nodes."""
+    with machines() as groups, Postgres() as postgres:
+        url, script = postgres.start_quorum(port), postgres.folder / "order.sql"
+        create_shop(size, url, script, by_tenant)
+        for server, group in zip(postgres.processes.values(), groups, strict=False):
+            confine(server, group)
+        return statistics.median(turn(size, [url] * 3, script)[0] for _ in range(size.turns))
+
+
+def grow(size: Size, port: int, by_tenant: bool) -> list[float]:
+    """The rates on three nodes and on nine, the worst rate on nine, the longest order, and the retries."""
     with machines() as groups, Meridian(port) as cluster:
         cluster.variables = {node: {"MERIDIAN_MACHINE": f"machine{node}"} for node in range(NODES)}
         start(cluster, 3)
         url, script = cluster.urls[0], cluster.folder / "order.sql"
-        if is_advised:
-            families.create_shop(url, families.sellers(size))
+        create_shop(size, url, script, by_tenant)
+        if by_tenant:
             families.follow_advice(url)
-            script.write_text(f"\\set seller random(0, {families.sellers(size) - 1})\n{families.ORDER}")
-        else:
-            sql(url, *statements_of("shop-schema.sql"))
-            script.write_text(scale.ORDER)
         for node in range(3):
-            confine(cluster, node, groups[node])
-        before = [turn(size, cluster, script) for _ in range(size.turns)]
+            confine(cluster.processes[f"node{node}"], groups[node])
+        before = [turn(size, cluster.urls, script) for _ in range(size.turns)]
         for node in range(3, NODES):
             cluster.start_node(node)
         cluster.size = NODES
         cluster.await_nodes(NODES)
         for node in range(3, NODES):
-            confine(cluster, node, groups[node])
-        after = [turn(size, cluster, script) for _ in range(3 * size.turns)]
+            confine(cluster.processes[f"node{node}"], groups[node])
+        after = [turn(size, cluster.urls, script) for _ in range(3 * size.turns)]
         families.check_shop(url)
         # The first third of the turns on nine nodes is the placer's time.
         three, nine = ([rate for rate, _, _ in turns] for turns in (before, after[size.turns:]))
         return [statistics.median(three), statistics.median(nine), min(nine),
-                max(longest for _, longest, _ in before + after), sum(retried for _, _, retried in before + after),
-                sql(url, "SELECT count(*) - 1 FROM meridian.shards")]
+                max(longest for _, longest, _ in before + after), sum(retried for _, _, retried in before + after)]
 
 
 def measure(size: Size, port: int) -> Rows:
-    return {"serial keys": grow(size, port, is_advised=False), "advised": grow(size, port + 50, is_advised=True)}
+    shops = [("serial keys", port, False), ("by tenant", port + 50, True)]
+    return {name: [on_postgres(size, at + 40, by_tenant), *grow(size, at, by_tenant)] for name, at, by_tenant in shops}
 
 
 def show(size: Size, rows: Rows) -> Text:
-    head = ["shop", "3 nodes, tps", "9 nodes", "gain", "worst turn over the median", "longest order, s", "retried",
-            "shards"]
-    lines: list[list[str | float]] = [
-        [name, three, nine, nine / three, worst / nine, longest, f"{retried:.0f}", f"{shards:.0f}"]
-        for name, (three, nine, worst, longest, retried, shards) in rows.items()
-    ]
-    method = (f"Each node has {CORES} cores. Rates are the medians of {size.turns} turns of {turn_seconds(size)} s on "
-              f"three nodes, and of the last {2 * size.turns} of {3 * size.turns} turns on nine.")
-    return Text([paragraph(method), table(head, lines)])
+    head = ["shop", "PostgreSQL, orders/s", "3 nodes", "9 nodes", "their worst turn", "longest order, s", "retried"]
+    lines: list[list[str | float]] = [[name, *values, f"{retried:.0f}"] for name, (*values, retried) in rows.items()]
+    method = (f"Each server has {CORES} cores. Rates are the medians of {size.turns} turns of {turn_seconds(size)} s, "
+              f"and on nine nodes of the last {2 * size.turns} of {3 * size.turns}.")
+    return Text([table(head, lines), paragraph(method)])
 
 
-GROWTH = Section(measure, show, "docs/operate/scaling.md", patience=4)
+GROWTH = Section(measure, show, "README.md", patience=6)

@@ -22,7 +22,7 @@ WRITE = "UPDATE beat SET n = n + 1 WHERE id = 1"
 
 
 class Keepers(Meridian):
-    """A cluster without time masters, whose system clocks differ."""
+    """A cluster whose system clocks differ."""
 
     def __init__(self, port: int) -> None:
         super().__init__(port)
@@ -30,9 +30,6 @@ class Keepers(Meridian):
         run("cc", "-O1", "-shared", "-fPIC", str(source), "-o", library)
         for node in range(NODES):
             self.variables[node] = {"LD_PRELOAD": library, "CLOCK_SHIFT_NS": str(node * CLOCKS_APART_MS * 10**6)}
-
-    def masters(self) -> list[str]:
-        return []
 
 
 def rest(cluster: Meridian) -> None:
@@ -87,6 +84,7 @@ def after_a_loss_of_power(cluster: Meridian) -> list[float]:
 
 def measure(size: Size, port: int) -> Rows:
     with Meridian(port) as masters, Keepers(port + 50) as keepers:
+        masters.use_time_masters()
         for cluster in (masters, keepers):
             start(cluster, NODES)
             sql(cluster.urls[0], "SET CLUSTER SETTING leaders.follow_clients = off",

@@ -19,6 +19,8 @@ class Meridian(Group):
         super().__init__()
         self.port, self.binary = port, binary
         self.size = 0
+        # Without any, the cluster keeps its own time, as it does by default.
+        self.masters: list[str] = []
         self.urls: list[str] = []
         # Added to the environment of a node, at each of its starts.
         self.variables: dict[int, dict[str, str]] = {}
@@ -36,7 +38,7 @@ class Meridian(Group):
 
     def start(self, nodes: int) -> None:
         self.size = nodes
-        for master in self.masters():
+        for master in self.masters:
             self.spawn(master, self.binary, "time-master", "--listen", master)
         for node in range(nodes):
             self.start_node(node)
@@ -48,13 +50,14 @@ class Meridian(Group):
             raise
         self.await_nodes(nodes)
 
-    def masters(self) -> list[str]:
-        return [self.at(TIME, master) for master in range(3)]
+    def use_time_masters(self) -> None:
+        """Call this before the start."""
+        self.masters = [self.at(TIME, master) for master in range(3)]
 
     def start_node(self, node: int, *flags: str, **variables: str) -> None:
         """Also starts a node again that has ended. The variables are added to its environment."""
         peers = ",".join(self.at(PEERS, peer) for peer in range(self.size))
-        source = ["--time-masters", ",".join(self.masters())] if self.masters() else []
+        source = ["--time-masters", ",".join(self.masters)] if self.masters else []
         self.spawn(f"node{node}", self.binary, "start", "--insecure", "--data", f"node{node}", "--join", peers,
                    "--pg", self.at(SQL, node), "--http", self.at(HTTP, node), "--listen", self.at(PEERS, node),
                    *source, *flags, env=os.environ | self.variables.get(node, {}) | variables)
