@@ -96,13 +96,13 @@ def await_placer(size: Size, cluster: Meridian) -> None:
     # Nodes that share their cores are all as full as each other. With this limit, only even work leaves none full.
     configure(cluster, "placement.automatic = on", f"shards.requests_max = {max(20, int(sum(sql(url, WORK)) / NODES))}")
     even_seconds = 0
-    while even_seconds < 10 and time.monotonic() < began + (5 if size.small_warehouses else 45 * size.seconds):
+    while even_seconds < 10 and time.monotonic() < began + (5 if size.small_warehouses else 9 * size.seconds):
         time.sleep(2)
         work = sql(url, WORK)
         even_seconds = even_seconds + 2 if len(work) == NODES and max(work) < 1.3 * statistics.mean(work) else 0
     print(f"After {time.monotonic() - began:.0f} s the leaders serve {sorted(sql(url, WORK))} rows a second.")
     configure(cluster, *BY_HAND)
-    time.sleep(size.seconds)
+    time.sleep(2)
 
 
 def reading(cluster: Meridian) -> list[float]:
@@ -111,30 +111,25 @@ def reading(cluster: Meridian) -> list[float]:
     return [*sql(cluster.urls[0], COUNTS), *((spent.user + spent.system) * 1e6 for spent in times)]
 
 
-def turns(size: Size, cluster: Meridian, load: Load, length: int, by_placer: bool) -> list[list[float]]:
-    """Of one transaction in each turn: the time of all nodes and of the busiest, its trips, and its written shards."""
+def costs(size: Size, cluster: Meridian, load: Load, by_placer: bool = False) -> list[float]:
+    """Of one transaction: the time of all nodes and of the busiest, its trips, and its written shards."""
 
-    def after(seconds: int, earlier: list[float]) -> list[float]:
-        time.sleep(seconds)
+    def after_a_turn(earlier: list[float]) -> list[float]:
+        time.sleep(size.seconds)
         until("a transaction commits", lambda: reading(cluster)[0] > earlier[0])
         return reading(cluster)
 
     with running(load):
-        after(2 * size.seconds, reading(cluster))
+        after_a_turn(reading(cluster))
         if by_placer:
             await_placer(size, cluster)
         readings = [reading(cluster)]
         for _ in range(size.turns):
-            readings.append(after(length, readings[-1]))
+            readings.append(after_a_turn(readings[-1]))
     found = []
     for first, last in itertools.pairwise(readings):
         commits, trips, shards, *times = (end - begin for begin, end in zip(first, last, strict=True))
         found.append([value / commits for value in (sum(times), max(times), trips, shards)])
-    return found
-
-
-def costs(size: Size, cluster: Meridian, load: Load, by_placer: bool = False) -> list[float]:
-    found = turns(size, cluster, load, 2 * size.seconds, by_placer)
     return [statistics.median(values) for values in zip(*found, strict=True)]
 
 
@@ -263,7 +258,7 @@ def measure_tpcc(size: Size, port: int) -> Rows:
 def show(size: Size, rows: Rows, summary: str) -> Text:
     first = rows["undeclared"][1]
     lines: list[list[str | float]] = [[name, *own[:2], first / own[1], *own[2:]] for name, own in rows.items()]
-    method = f"The figures are of one transaction, as medians of {size.turns} turns of {2 * size.seconds} s."
+    method = f"The figures are of one transaction, as medians of {size.turns} turns of {size.seconds} s."
     return Text([paragraph(f"{method} {summary}"), table(["layout", *HEAD], lines)])
 
 

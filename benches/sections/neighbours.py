@@ -9,20 +9,19 @@ from .section import Rows, Section, Size, Text, paragraph, table
 
 
 def measure(size: Size, port: int) -> Rows:
-    seconds = size.turns * size.seconds
     with Meridian(port) as node:
         start(node, 1)
         sql(node.urls[0], *SETUP, "ALTER ROLE web SET priority = high", "ALTER ROLE reports SET priority = low")
-        rows = {name: [high_p99(node, script, seconds)[0]] for name, script in HIGH.items()}
+        rows = {name: [high_p99(node, script, size.seconds)[0]] for name, script in HIGH.items()}
         for heavy in LOW.values():
             with low_clients(node, heavy):
                 for name, script in HIGH.items():
-                    rows[name].append(high_p99(node, script, seconds)[0])
+                    rows[name].append(high_p99(node, script, size.seconds)[0])
         return rows
 
 
 def show(size: Size, rows: Rows) -> Text:
-    setup = f"One node runs {LOW_CLIENTS} clients of low priority. Each p99 is of {size.turns * size.seconds} s."
+    setup = f"One node runs {LOW_CLIENTS} clients of low priority. Each p99 is of {size.seconds} s."
     head = ["high role's p99", "alone, ms", *(f"beside {name}" for name in LOW)]
     return Text([paragraph(setup), table(head, ([name, *values] for name, values in rows.items()))])
 

@@ -53,7 +53,7 @@ def costs(size: Size, cluster: Meridian, urls: list[str]) -> list[float]:
     pgbench(urls, clients, 1, f"-f{script}")
     for _ in range(size.turns):
         before = counters(cluster)
-        pgbench(urls, clients, 3 * size.seconds, f"-f{script}")
+        pgbench(urls, clients, size.seconds, f"-f{script}")
         orders, *sums = (last - first for first, last in zip(before, counters(cluster), strict=True))
         turns.append([value / orders for value in (sum(sums[3:]), max(sums[3:]), *sums[:3])])
     totals, answered = sql(urls[0], TOTALS), counters(cluster)[0]
@@ -86,7 +86,7 @@ def show(size: Size, rows: Rows) -> Text:
     unsplit = next(iter(rows.values()))[1]
     head = ["cluster", "CPU µs", "capacity", "node trips", "shards written", "calls"]
     return Text([
-        paragraph(f"The figures are of one order, as medians of {size.turns} turns of {3 * size.seconds} s."),
+        paragraph(f"The figures are of one order, as medians of {size.turns} turns of {size.seconds} s."),
         table(head, ([name, whole, unsplit / busiest, *counts] for name, (whole, busiest, *counts) in rows.items())),
     ])
 

@@ -33,10 +33,10 @@ SIZES = {
     "smoke": Size(turns=1, seconds=1, pgbench_scale=1, large_scale=1, warehouses=1, small_warehouses=True,
                   invoices=2_000, tpch_scale=0.01, tasks=2_000, cold_megabytes=1, migrated_rows=2_000, shards=20,
                   limit=300),
-    "short": Size(turns=3, seconds=2, pgbench_scale=5, large_scale=30, warehouses=2, small_warehouses=False,
+    "short": Size(turns=3, seconds=10, pgbench_scale=5, large_scale=30, warehouses=2, small_warehouses=False,
                   invoices=120_000, tpch_scale=0.1, tasks=240_000, cold_megabytes=288, migrated_rows=200_000,
-                  shards=10_000, limit=180),
-    "long": Size(turns=5, seconds=10, pgbench_scale=5, large_scale=100, warehouses=2, small_warehouses=False,
+                  shards=10_000, limit=600),
+    "long": Size(turns=5, seconds=20, pgbench_scale=5, large_scale=100, warehouses=2, small_warehouses=False,
                  invoices=600_000, tpch_scale=1, tasks=1_000_000, cold_megabytes=384, migrated_rows=1_000_000,
                  shards=10_000, limit=3600),
 }

@@ -74,7 +74,7 @@ def large(port: int) -> Meridian:
 
 def update_costs(size: Size, cluster: Meridian, urls: list[str]) -> list[float]:
     """Updates a second, and the microseconds of one in all threads and in the busiest."""
-    count, seconds = "SELECT count(*) FROM pgbench_history", 5 * size.seconds
+    count, seconds = "SELECT count(*) FROM pgbench_history", size.seconds
     before = sql(urls[0], count)
     spent = spent_on(cluster, partial(pgbench, urls, CLIENTS, seconds, "-b", "simple-update"))
     updates = sql(urls[0], count) - before
@@ -124,7 +124,7 @@ def show(size: Size, rows: Rows) -> Text:
     bulk: list[list[str | float]] = [[name, *rows[name]] for name in BULK]
     return Text([
         paragraph(f"Three nodes with `--cores {CORES}` run simple-update, with {CLIENTS} clients on {SHARDS} shards. "
-                  f"Each figure is the median of {size.turns} turns, which last {5 * size.seconds} seconds."),
+                  f"Each figure is the median of {size.turns} turns, which last {size.seconds} seconds."),
         table(["clients and leaders", "updates/s", "CPU µs", "busiest thread, µs", "ceiling, updates/s"], writes),
         paragraph(f"One such node indexes and restores a table of {5 * size.tasks:,} rows:"),
         table(["work", "CPU seconds", "busiest thread's share"], bulk),
