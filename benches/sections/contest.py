@@ -64,7 +64,7 @@ class Contest(NamedTuple):
 
 
 def start(cluster: Meridian, nodes: int) -> None:
-    cluster.start(nodes)
+    cluster.start_with_own_time(nodes)
     sql(cluster.urls[0], "SET CLUSTER SETTING results.cache_percent = 0")
 
 

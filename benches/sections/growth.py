@@ -14,7 +14,7 @@ from servers.meridian import Meridian
 from servers.postgres import PROGRAMS, Postgres
 
 from . import families, scale
-from .contest import start, statements_of
+from .contest import statements_of
 from .section import Rows, Section, Size, Text, paragraph, table
 
 NODES = 9
@@ -79,7 +79,10 @@ def turn(size: Size, urls: list[str], script: Path) -> tuple[float, float, int]:
     if any(client.returncode for client in clients) or not all(order[2].isdigit() for order in orders):
         raise RuntimeError(f"an order has failed:\n{errors}")
     longest = max(int(order[2]) for order in orders) / 1e6
-    return len(orders) / seconds, longest, sum(order[-1] != "0" for order in orders)
+    # Clients finish their last orders after the turn, and more clients would gain more by that.
+    ends = [int(order[4]) + int(order[5]) / 1e6 for order in orders]
+    began = min(end - int(order[2]) / 1e6 for end, order in zip(ends, orders, strict=True))
+    return sum(end <= began + seconds for end in ends) / seconds, longest, sum(order[-1] != "0" for order in orders)
 
 
 def create_shop(size: Size, url: str, script: Path, by_tenant: bool) -> None:
@@ -106,7 +109,7 @@ def grow(size: Size, port: int, by_tenant: bool) -> list[float]:
     """The rates on three nodes and on nine, the worst rate on nine, the longest order, and the retries."""
     with machines() as groups, Meridian(port) as cluster:
         cluster.variables = {node: {"MERIDIAN_MACHINE": f"machine{node}"} for node in range(NODES)}
-        start(cluster, 3)
+        cluster.start_with_own_time(3)
         url, script = cluster.urls[0], cluster.folder / "order.sql"
         create_shop(size, url, script, by_tenant)
         if by_tenant:
@@ -137,7 +140,8 @@ def show(size: Size, rows: Rows) -> Text:
     head = ["shop", "PostgreSQL, orders/s", "3 nodes", "9 nodes", "their worst turn", "longest order, s", "retried"]
     lines: list[list[str | float]] = [[name, *values, f"{retried:.0f}"] for name, (*values, retried) in rows.items()]
     method = (f"Each server has {CORES} cores. Rates are the medians of {size.turns} turns of {turn_seconds(size)} s, "
-              f"and on nine nodes of the last {2 * size.turns} of {3 * size.turns}.")
+              f"and on nine nodes of the last {2 * size.turns} of {3 * size.turns}. The last two columns cover all "
+              "of Meridian's turns. The servers run one after the other, so a shared machine's speed can differ.")
     return Text([table(head, lines), paragraph(method)])
 
 

@@ -37,6 +37,7 @@ def balancer_of(cluster: Meridian) -> str:
 
 def tpcb(size: Size, port: int) -> Rows:
     with contest(port) as both:
+        sql(both.meridian.url, "SET CLUSTER SETTING results.cache_percent = DEFAULT")
         both.load(lambda url: load_pgbench(url, size.pgbench_scale))
         group, url = both.postgres
         urls = balancer(group, port + 49, url, [f"127.0.0.1:{urlsplit(url).port} no-check"]), balancer_of(both.cluster)

@@ -11,7 +11,7 @@ from pairs.pair import run, until
 from servers.group import sql
 from servers.meridian import HTTP, Meridian
 
-from .contest import medians, settle, start
+from .contest import medians, settle
 from .section import Rows, Section, Size, Text, number, paragraph, table
 
 NODES = 3
@@ -84,9 +84,9 @@ def after_a_loss_of_power(cluster: Meridian) -> list[float]:
 
 def measure(size: Size, port: int) -> Rows:
     with Meridian(port) as masters, Keepers(port + 50) as keepers:
-        masters.use_time_masters()
+        masters.start(NODES)
+        keepers.start_with_own_time(NODES)
         for cluster in (masters, keepers):
-            start(cluster, NODES)
             sql(cluster.urls[0], "SET CLUSTER SETTING leaders.follow_clients = off",
                 "SET CLUSTER SETTING placement.automatic = off",
                 "CREATE TABLE beat (id int PRIMARY KEY, n int)", "INSERT INTO beat VALUES (1, 0)")

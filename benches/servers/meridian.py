@@ -19,8 +19,7 @@ class Meridian(Group):
         super().__init__()
         self.port, self.binary = port, binary
         self.size = 0
-        # Without any, the cluster keeps its own time, as it does by default.
-        self.masters: list[str] = []
+        self.masters = [self.at(TIME, master) for master in range(3)]
         self.urls: list[str] = []
         # Added to the environment of a node, at each of its starts.
         self.variables: dict[int, dict[str, str]] = {}
@@ -50,9 +49,10 @@ class Meridian(Group):
             raise
         self.await_nodes(nodes)
 
-    def use_time_masters(self) -> None:
-        """Call this before the start."""
-        self.masters = [self.at(TIME, master) for master in range(3)]
+    def start_with_own_time(self, nodes: int) -> None:
+        """Starts no time masters, like a cluster with default settings."""
+        self.masters = []
+        self.start(nodes)
 
     def start_node(self, node: int, *flags: str, **variables: str) -> None:
         """Also starts a node again that has ended. The variables are added to its environment."""

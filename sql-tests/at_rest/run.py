@@ -184,7 +184,7 @@ class Drill:
         at = self.meridian.at
         return ["start", "--insecure", "--join", f"{at(PEERS, PLAIN)},{at(PEERS, node)},{at(PEERS, 2)}",
                 "--pg", at(SQL, node), "--http", at(HTTP, node), "--listen", at(PEERS, node),
-                "--time-masters", self.meridian.masters()[0]]
+                "--time-masters", self.meridian.masters[0]]
 
     def command(self, node: int, *words: str, binary: str = "", **variables: str) -> subprocess.CompletedProcess[str]:
         line = [binary or self.meridian.binary, *words, "--data", f"node{node}"]
