@@ -2,9 +2,9 @@
 """Measures the figures of docs/reference/performance.md, and writes them there.
 `make figures` runs this.
 
-Without names it runs all sections of that page, in about ten minutes on two cores. The other sections write to their
-feature's page, and `headlines` and `growth` to the README. The pages are written after each section,
-and a section that fails keeps its earlier figures.
+Without names it runs all sections of that page, in about half an hour on two cores. The other sections write to their
+feature's page, and `headlines` and `growth` to the README. The pages are written after each section, and a
+section that fails keeps its earlier figures.
 Needs what `tools/setup figures` installs. MERIDIAN_BIN chooses the binary.
 """
 
@@ -189,7 +189,7 @@ def parse() -> argparse.Namespace:
     parser.add_argument("sections", nargs="*", metavar="SECTION", help=", ".join(SECTIONS))
     size = parser.add_mutually_exclusive_group()
     size.add_argument("--long", action="store_const", const="long", dest="size", default="short",
-                      help="about an hour: longer turns, TPC-H at scale 1, pgbench at scale 100")
+                      help="longer turns, TPC-H at scale 1, pgbench at scale 100")
     size.add_argument("--smoke", action="store_const", const="smoke", dest="size",
                       help="tiny sizes that test this command; implies --print")
     mode = parser.add_mutually_exclusive_group()
