@@ -226,6 +226,18 @@ async fn known_statements_and_routines_keep_their_keys_and_queues() {
         ),
         ("create table titles as select title from app_board group by id", "app_card app_workspace"),
         (
+            "create local temp table titles as select title from app_board group by id",
+            "app_card app_workspace",
+        ),
+        (
+            "create function titles() returns table (i int, t text) language sql as 'select id k, title from app_board group by k'",
+            "app_card app_workspace",
+        ),
+        (
+            "create function boards() returns setof app_board language sql as 'select * from app_board group by title, 1'",
+            "app_card app_workspace",
+        ),
+        (
             "create temp table ids (i int); select title from app_board, ids group by id",
             "app_card app_workspace",
         ),

@@ -144,8 +144,10 @@ fn runs_query(text: &str) -> bool {
     let words = words(&without_literals(text, usize::MAX));
     let words: Vec<&str> = words.iter().map(String::as_str).collect();
     matches!(words[..], ["select" | "with" | "insert" | "update" | "delete" | "merge", ..])
-        || matches!(words[..], ["create", "temp" | "temporary" | "unlogged" | "table", ..])
-            && words.contains(&"select")
+        || matches!(
+            words[..],
+            ["create", "global" | "local" | "temp" | "temporary" | "unlogged" | "table", ..]
+        ) && words.contains(&"select")
 }
 
 fn may_matter(text: &str) -> bool {
@@ -217,8 +219,10 @@ impl Habits {
     /// A text without a plan counts for all the tables that it names.
     fn note_unplanned(&mut self, text: &str, tables: &[&TableDesc]) {
         let words = words(text);
-        let grouped = named_in(&words, tables).into_iter().filter(|table| may_group_by_key(&words, table));
-        self.grouped.extend(grouped.map(|table| table.id));
+        // Positions, stars and aliases can all stand for a key, so any grouping counts.
+        if says(&words, GROUPS) {
+            self.grouped.extend(named_in(&words, tables).iter().map(|table| table.id));
+        }
         self.note_text(text, tables);
     }
 
@@ -295,23 +299,6 @@ fn condition_of_poll(words: &[String]) -> &[String] {
 /// The first column of a key of several, which may be a tenant.
 fn owner_of(table: &TableDesc) -> Option<ColumnId> {
     table.primary.columns.first().filter(|_| table.primary.columns.len() > 1).map(|part| part.column)
-}
-
-/// `true` if the columns of the table's key follow a GROUP BY, also behind an alias, or are among the results of one
-/// that has a position.
-fn may_group_by_key(words: &[String], table: &TableDesc) -> bool {
-    let Some(at) = words.windows(GROUPS.len()).position(|window| window == GROUPS) else { return false };
-    let words: Vec<&str> = words.iter().map(String::as_str).collect();
-    let mut keys = words[at + GROUPS.len()..].to_vec();
-    if keys.first().copied().is_some_and(is_position) {
-        keys.extend(results(&words));
-    }
-    let aliases = words.windows(3).filter(|three| three[1] == "as" && keys.contains(&three[2]));
-    let aliased: Vec<&str> = aliases.map(|three| three[0]).collect();
-    keys.extend(aliased);
-    let mut names =
-        table.key_ordinals().into_iter().flat_map(|ordinal| self::words(&table.part_name(ordinal)));
-    names.all(|name| keys.contains(&name.as_str()))
 }
 
 #[cfg(test)]
