@@ -268,7 +268,7 @@ pub(super) struct Authors {
     /// Positions in `all`, by table and by the [`identity`] of the row.
     by_row: BTreeMap<(u32, Values), BTreeSet<u32>>,
     /// The names that `current_setting` was asked for.
-    pub(super) settings_read: BTreeSet<String>,
+    settings_read: BTreeSet<String>,
     pub(super) triggers_have_written: bool,
 }
 
@@ -320,17 +320,22 @@ impl Authors {
     }
 
     /// The authors for the write's record.
-    pub(super) fn recorded(&self, stmt: &Statement, is_guarded: bool) -> Vec<Author> {
+    pub(super) fn recorded(&self, is_guarded: bool) -> Vec<Author> {
         let mut all = self.all.clone();
-        for author in &mut all {
-            if !is_guarded {
-                (author.is_replica, author.views, author.guards, author.view_sums) = Default::default();
-            } else if !author.settings.is_empty() {
-                // AFTER triggers read their settings when the author is noted already.
-                author.add_settings(stmt, self.settings_read.iter().map(String::as_str));
-            }
+        for author in all.iter_mut().filter(|_| !is_guarded) {
+            (author.is_replica, author.views, author.guards, author.view_sums) = Default::default();
         }
         all
+    }
+
+    /// Notes a setting that `current_setting` is asked for.
+    pub(super) fn note_setting(&mut self, stmt: &Statement, name: &str) {
+        let name = name.to_ascii_lowercase();
+        // AFTER triggers read their settings when the author is noted already.
+        for author in self.all.iter_mut().filter(|author| !author.settings.is_empty()) {
+            author.add_settings(stmt, std::iter::once(name.as_str()));
+        }
+        self.settings_read.insert(name);
     }
 
     fn position(&mut self, author: Author) -> u32 {

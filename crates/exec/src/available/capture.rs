@@ -116,7 +116,7 @@ async fn compare(
         }
     }
     if !is_plain {
-        write.authors = used.authors.lock().recorded(stmt, write.is_guarded);
+        write.authors = used.authors.lock().recorded(write.is_guarded);
     }
     if write.is_guarded {
         write.handed_over = used.handed_over.lock().iter().copied().collect();

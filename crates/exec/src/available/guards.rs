@@ -95,11 +95,29 @@ impl Guards {
     }
 }
 
-/// Notes an input of a condition that the write has not recorded.
+/// The inputs that a guard must not use, unless the write has recorded them.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) enum Watched {
+    /// For triggers, which often only copy the session's state into a log.
+    Settings,
+    SettingsAndSession,
+}
+
+/// Notes an input of a guard that the write has not recorded.
 #[derive(Debug)]
-struct Inputs {
+pub(super) struct Inputs {
+    watched: Watched,
     known: Arc<BTreeSet<String>>,
     missing: Mutex<Option<String>>,
+}
+
+impl Inputs {
+    /// Fails with 42501 if there was such an input since the last check.
+    pub(super) fn check(&self, guard: &str) -> Result<()> {
+        let Some(missing) = self.missing.lock().take() else { return Ok(()) };
+        let message = format!("{guard} needs {missing}, which the write lacks");
+        Err(SqlError::new(SqlState::INSUFFICIENT_PRIVILEGE, message))
+    }
 }
 
 impl Observer for Inputs {
@@ -108,7 +126,9 @@ impl Observer for Inputs {
             Input::Setting(name) if !self.known.contains(&name.to_ascii_lowercase()) => {
                 format!("the setting \"{name}\"")
             }
-            Input::Session => "the state of the session".to_owned(),
+            Input::Session if self.watched == Watched::SettingsAndSession => {
+                "the state of the session".to_owned()
+            }
             _ => return,
         };
         *self.missing.lock() = Some(missing);
@@ -209,6 +229,13 @@ impl Guard {
         env
     }
 
+    /// Notes from now on which inputs `env` lacks.
+    pub(super) fn observe(&self, env: &mut Environment, watched: Watched) -> Arc<Inputs> {
+        let inputs = Arc::new(Inputs { watched, known: self.known.clone(), missing: Mutex::default() });
+        env.eval.observer = Some(inputs.clone());
+        inputs
+    }
+
     /// The author's `current_user`.
     pub(super) fn user(&self) -> &str {
         &self.user
@@ -251,20 +278,15 @@ impl Guard {
         if conditions.is_empty() {
             return Ok(true);
         }
-        let inputs = Arc::new(Inputs { known: self.known.clone(), missing: Mutex::default() });
         let mut env = self.environment(stmt);
-        env.eval.observer = Some(inputs.clone());
+        let inputs = self.observe(&mut env, Watched::SettingsAndSession);
         // A new statement, because each one keeps the results of its subqueries.
         let as_author = stmt.nested(of.planned.clone(), env, stmt.depth).as_role(&self.user);
         for condition in conditions {
             let settings = self.session.mark_settings();
             let holds = evaluate(&as_author, condition, row).await;
             self.session.restore_settings(&settings);
-            let missing = inputs.missing.lock().take();
-            if let Some(missing) = missing {
-                let message = format!("{} needs {missing}, which the write lacks", of.name);
-                return Err(SqlError::new(SqlState::INSUFFICIENT_PRIVILEGE, message));
-            }
+            inputs.check(&of.name)?;
             if holds?.expect_bool() != Some(true) {
                 return Ok(false);
             }

@@ -139,8 +139,8 @@ impl UsedRights {
     }
 
     /// Notes a setting that a policy, a view or a trigger may depend on.
-    pub(crate) fn note_setting(&self, name: &str) {
-        self.authors.lock().settings_read.insert(name.to_ascii_lowercase());
+    pub(crate) fn note_setting(&self, stmt: &Statement, name: &str) {
+        self.authors.lock().note_setting(stmt, name);
     }
 
     /// Notes that rows still refer to a key of this constraint that a parent has given up.

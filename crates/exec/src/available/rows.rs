@@ -218,7 +218,11 @@ impl<'a> TableTurn<'a> {
         }
         self.count(row, &Values::new(), &row.new)?;
         self.findings.own_rows.note(table, &new, &[&row.key, &row.new], false);
-        out.of(self.write.is_replicated(row, Privileges::INSERT)).added.push(new);
+        // A later update in the same write may have set the keys.
+        let mut updaters = self.write.recorded_authors(row, Privileges::UPDATE);
+        let is_replicated =
+            self.write.is_replicated(row, Privileges::INSERT) && updaters.all(|author| author.is_replica);
+        out.of(is_replicated).added.push(new);
         Ok(())
     }
 

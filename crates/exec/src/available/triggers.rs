@@ -7,7 +7,7 @@ use std::slice::from_ref;
 use meridian_catalog::{TableDesc, TableRef, TriggerEvent};
 use meridian_datum::{Result, SqlError, SqlState};
 
-use super::guards::Guard;
+use super::guards::{Guard, Watched};
 use super::reconcile::bounded;
 use crate::context::{Environment, Statement};
 use crate::dml::{TableRow, Triggers};
@@ -54,7 +54,7 @@ impl Guard {
     /// the row count only with an `editor`, which completes that row.
     ///
     /// # Errors
-    /// Those of the triggers, and 55000 if one skips the row.
+    /// Those of the triggers, 55000 if one skips the row, and 42501 if one reads a setting that the write lacks.
     pub(super) async fn ask_triggers(
         &self,
         stmt: &Statement,
@@ -65,7 +65,8 @@ impl Guard {
         if !has_row_triggers(table, change.event()) {
             return Ok(Accepted::default());
         }
-        let env = Environment { deferred: Deferred::default(), ..self.environment(stmt) };
+        let mut env = Environment { deferred: Deferred::default(), ..self.environment(stmt) };
+        let inputs = self.observe(&mut env, Watched::Settings);
         let mut own = Box::new(Statement::new(stmt.planned.clone(), env).as_role(self.user()));
         // A statement with a turn finds no triggers, so those of other tables do not fire.
         let Some(triggers) = Triggers::of(&own, table) else { return Ok(Accepted::default()) };
@@ -75,32 +76,26 @@ impl Guard {
         own.session.restore_settings(&settings);
         stmt.txn.rollback_to(savepoint).await.map_err(sql_error)?;
         stmt.txn.release(savepoint);
+        inputs.check(&format!("a trigger of table \"{}\"", table.name))?;
         let (has_written, has_effects) =
             own.deferred.footprint(|footprint| (footprint.may_hold_locks, footprint.has_new_writes));
         Ok(Accepted { row: Some(row?), has_written, has_effects })
     }
 
-    /// Like [`Guard::ask_triggers`], for a change whose triggers have run at the origin. Their second writes may collide
-    /// with their first ones, which meet all constraints at this turn anyway. Returns `true` if they have effects.
+    /// Like [`Guard::ask_triggers`], for a change whose triggers have run at the origin. They go on behind a statement
+    /// that collides with its first run, since a guard may follow. Returns `true` if they have effects.
     pub(super) async fn ask_triggers_again(
         &self,
         stmt: &Statement,
         table: &TableRef,
         change: RowChange<'_>,
     ) -> Result<bool> {
-        match self.ask_triggers(stmt, table, change, None).await {
-            Err(error) if error.state.class() == "23" && error.table.is_some() && !is_raised(&error) => {
-                Ok(true)
-            }
-            asked => asked.map(|accepted| accepted.has_effects),
-        }
+        let turn = stmt.turn.as_ref().expect("triggers are asked at a turn");
+        turn.begin_repetition();
+        let asked = self.ask_triggers(stmt, table, change, None).await;
+        let has_collided = turn.end_repetition();
+        Ok(asked?.has_effects || has_collided)
     }
-}
-
-/// `true` for the error of a RAISE, which can name a table and a state as a constraint does.
-fn is_raised(error: &SqlError) -> bool {
-    let innermost = error.context.as_deref().and_then(|context| context.lines().next());
-    innermost.is_some_and(|line| line.ends_with(" at RAISE"))
 }
 
 async fn fire(
@@ -123,7 +118,10 @@ async fn fire(
     }
     let (old, new) = (old.map(from_ref).unwrap_or_default(), new.map(|_| from_ref(&row)).unwrap_or_default());
     triggers.after(stmt, event, old, new, assigned).await?;
-    stmt.settle().await?;
-    stmt.look_at_deferred(true).await?;
+    let excuse = |error: SqlError| {
+        if stmt.turn.as_ref().is_some_and(|turn| turn.excuses(&error)) { Ok(()) } else { Err(error) }
+    };
+    stmt.settle().await.or_else(excuse)?;
+    stmt.look_at_deferred(true).await.or_else(excuse)?;
     Ok(row)
 }

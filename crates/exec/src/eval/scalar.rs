@@ -338,7 +338,7 @@ impl Scope<'_> {
             if let (meridian_datum::Input::Setting(name), Some(used)) =
                 (input, self.stmt().deferred.used_rights())
             {
-                used.note_setting(name);
+                used.note_setting(self.stmt(), name);
             }
         }
         match function {

@@ -48,6 +48,9 @@ impl Call {
             if name.contains('.') {
                 // A custom setting that was unknown stays defined after the call.
                 caller.eval.note(if before.is_some() { Input::Setting(name) } else { Input::Session });
+                if let Some(used) = caller.deferred.used_rights() {
+                    used.note_setting(caller, name);
+                }
             }
             session.set_setting_as(call.owner.as_ref(), name, Some(value), true)?;
             call.replaced.push((name.clone(), before));
