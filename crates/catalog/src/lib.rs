@@ -138,7 +138,7 @@ pub use object::{
 };
 pub use object::{Atomic, ColumnList, DdlEvent, EventTriggerDesc, Listed};
 pub use object::{Mapping, SearchDefinition, SearchDesc, SearchOption};
-pub use object::{Piece, pieces, unique_names};
+pub use object::{Piece, pieces, unique_names, with_suffix};
 pub use objects::relation_name;
 pub use parent_flags::FlaggedData;
 pub use partition::{

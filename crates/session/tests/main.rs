@@ -72,6 +72,7 @@ mod receipts;
 mod regional_rows;
 mod rehearsal;
 mod relabel;
+mod renamed_joins;
 mod replace;
 mod replay;
 mod restored_tables;

@@ -98,7 +98,7 @@ impl ColumnList {
         object: &dyn Fn(usize) -> Option<(ObjectId, Part)>,
         own: &dyn Fn(ObjectId, &str) -> String,
     ) -> Vec<String> {
-        unique_names(&self.entries(snapshot, object, own))
+        unique_names(&self.entries(snapshot, object, own), |_| false)
     }
 
     /// The columns in order, under names that may repeat.
@@ -139,19 +139,21 @@ impl ColumnList {
     }
 }
 
-/// Gives each name that is no alias a suffix if it is taken.
-pub fn unique_names(names: &[Entry]) -> Vec<String> {
+/// Gives each name that is no alias a suffix if it is taken. No suffix makes a name that `is_reserved`.
+pub fn unique_names(names: &[Entry], is_reserved: impl Fn(&str) -> bool) -> Vec<String> {
     let mut taken: HashSet<String> =
         names.iter().filter(|(.., is_alias)| *is_alias).map(|(name, ..)| name.clone()).collect();
-    let unique = |(name, _, is_alias): &Entry| {
-        // The suffix must survive the limit of 63 bytes.
-        let stem: String = name.char_indices().take_while(|(at, _)| *at < 52).map(|(_, c)| c).collect();
-        let (mut free, mut count) = (name.clone(), 0);
-        while !is_alias && !taken.insert(free.clone()) {
-            count += 1;
-            free = format!("{stem}_{count}");
-        }
-        free
+    let unique = |(name, _, is_alias): &Entry| match *is_alias || taken.insert(name.clone()) {
+        true => name.clone(),
+        false => with_suffix(name, |free| !is_reserved(free) && taken.insert(free.to_owned())),
     };
     names.iter().map(unique).collect()
+}
+
+/// The first of `name_1`, `name_2` and so on that `take` accepts.
+pub fn with_suffix(name: &str, mut take: impl FnMut(&str) -> bool) -> String {
+    // The suffix must survive the limit of 63 bytes.
+    let stem: String = name.char_indices().take_while(|(at, _)| *at < 52).map(|(_, c)| c).collect();
+    let mut names = (1..=u32::MAX).map(|count| format!("{stem}_{count}"));
+    names.find(|name| take(name)).expect("there are more suffixes than columns")
 }

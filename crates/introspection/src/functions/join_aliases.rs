@@ -1,79 +1,14 @@
-//! Column aliases in the text of a view. `JOIN ... USING` needs one name on both sides, so after a rename on one side a
-//! table is shown with a list of aliases.
+//! Column aliases in the text of a view. After a rename or a new column, the two sides of `JOIN ... USING` may differ
+//! in their names, or a name that a join relies on may repeat. Then a table is shown with a list of aliases.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use meridian_catalog::{CatalogSnapshot, ObjectId, Part, Piece, Side, Sql, quote_ident};
+use meridian_catalog::{CatalogSnapshot, ObjectId, Piece, Sql, quote_ident, with_suffix};
 
-use super::table_aliases::{NAME, Queries};
+use super::join_scopes::{JoinScopes, Lookup, Named};
 
 /// A column by its relation and its own name.
 type Column = (ObjectId, String);
-
-/// Where relations and merged columns stand in a stored text.
-#[derive(Default)]
-struct Places<'a> {
-    /// The plain form, with one character for each mark.
-    text: String,
-    /// The relations in FROM that have no list of aliases.
-    sources: Vec<(usize, ObjectId)>,
-    /// The relations that a statement writes. SQL allows them no list of aliases.
-    targets: BTreeSet<ObjectId>,
-    merged: Vec<(usize, [Side<'a>; 2])>,
-}
-
-impl<'a> Places<'a> {
-    fn of(sql: &Sql, pieces: &[Piece<'a>]) -> Self {
-        let mut places = Places::default();
-        for (at, piece) in pieces.iter().enumerate() {
-            match *piece {
-                Piece::Text(text) => places.text.push_str(text),
-                Piece::Control(byte @ (b'(' | b')')) => places.text.push(char::from(byte)),
-                Piece::Control(_) => {}
-                Piece::Merged(left, right) => {
-                    places.merged.push((places.text.len(), [left, right]));
-                    places.text.push(NAME);
-                }
-                Piece::Reference(number) if sql.refs[number].1 == Part::Whole => {
-                    let (id, before) = (sql.refs[number].0, places.text.trim_end_matches("ONLY "));
-                    let is_source = match pieces[at + 1..] {
-                        [Piece::Text(behind), Piece::Columns(_), ..] if behind.ends_with('(') => false,
-                        [Piece::Text(behind), ..] => !behind.starts_with('.'),
-                        _ => true,
-                    };
-                    if ["UPDATE ", "DELETE FROM ", " INTO "].iter().any(|words| before.ends_with(words)) {
-                        places.targets.insert(id);
-                    }
-                    places.sources.extend(is_source.then_some((places.text.len(), id)));
-                    places.text.push(NAME);
-                }
-                _ => places.text.push(NAME),
-            }
-        }
-        places
-    }
-
-    /// The relations among whose columns the name at a place must be unique: in USING those of its join, and
-    /// elsewhere those of its query.
-    fn rivals(&self, place: usize, queries: &Queries) -> Vec<ObjectId> {
-        if self.text[..place].ends_with('.') {
-            return Vec::new();
-        }
-        let mut depth = 0;
-        let mut open = (0..place).rev().filter(|at| queries.at[*at].is_some()).filter(|at| {
-            let byte = self.text.as_bytes()[*at];
-            let is_open = byte == b'(' && depth == 0;
-            depth += i32::from(byte == b')') - i32::from(byte == b'(' && !is_open);
-            is_open
-        });
-        let range = match open.next() {
-            Some(list) if self.text[..list].ends_with("USING ") => open.next().unwrap_or(0)..place,
-            _ => 0..self.text.len(),
-        };
-        let is_near = |at: &usize| range.contains(at) && queries.at[*at] == queries.at[place];
-        self.sources.iter().filter(|(at, _)| is_near(at)).map(|(_, id)| *id).collect()
-    }
-}
 
 /// Columns in groups that need one name, because USING joins them.
 #[derive(Default)]
@@ -81,12 +16,23 @@ struct Groups {
     members: BTreeMap<Column, usize>,
     /// The name of each group, and whether no alias can change it.
     names: Vec<(String, bool)>,
+    /// The names that the text or a group has, or has had.
+    taken: BTreeSet<String>,
 }
 
 impl Groups {
-    fn add(&mut self, name: String, is_fixed: bool) -> usize {
-        self.names.push((name, is_fixed));
+    fn add(&mut self, name: &str, is_fixed: bool) -> usize {
+        self.taken.insert(name.to_owned());
+        self.names.push((name.to_owned(), is_fixed));
         self.names.len() - 1
+    }
+
+    /// A fixed name gets a new group.
+    fn of(&mut self, column: &Named) -> Option<usize> {
+        match column {
+            Named::Stored(id, name) => self.members.get(&(*id, name.clone())).copied(),
+            Named::Fixed(name) => Some(self.add(name, true)),
+        }
     }
 
     /// Makes one group of two. It has the name of the left one, unless only the other name is fixed.
@@ -96,69 +42,87 @@ impl Groups {
         self.members.values_mut().filter(|group| **group == gone).for_each(|group| *group = kept);
     }
 
-    /// Gives a suffix to each other group of this group's name that has a column in one of its relations, or in a rival.
-    fn set_apart(&mut self, own: usize, mut rivals: Vec<ObjectId>) {
-        // A fixed name may stand for a rival's column, which the text reads through the alias of a join.
-        if self.names[own].1 {
-            rivals.clear();
+    /// If two groups have one name, the `other` gets a suffix, or else `own`. That name is new to the text, so it
+    /// causes no further clash. Two fixed names stand for one column, or the text could not have been stored.
+    fn set_apart(&mut self, own: usize, other: usize) {
+        if own == other || self.names[own].0 != self.names[other].0 {
+            return;
         }
-        rivals.extend(self.members.iter().filter(|(_, group)| **group == own).map(|((id, _), _)| *id));
-        for ((id, _), other) in &self.members {
-            if *other == own || !rivals.contains(id) || self.names[*other].0 != self.names[own].0 {
-                continue;
-            }
-            let Some(loser) = [*other, own].into_iter().find(|group| !self.names[*group].1) else { continue };
-            let free = (1..=self.names.len())
-                .map(|number| format!("{}_{number}", self.names[own].0))
-                .find(|name| self.names.iter().all(|(taken, _)| taken != name));
-            self.names[loser].0 = free.expect("there are more suffixes than other names");
+        if let Some(loser) = [other, own].into_iter().find(|group| !self.names[*group].1) {
+            let name = &mut self.names[loser].0;
+            *name = with_suffix(name, |free| self.taken.insert(free.to_owned()));
         }
     }
 }
 
 /// The aliases of columns.
 #[derive(Default)]
-pub(super) struct JoinAliases(BTreeMap<Column, String>);
+pub(super) struct JoinAliases {
+    names: BTreeMap<Column, String>,
+    /// The names that joins rely on.
+    needed: BTreeSet<String>,
+}
 
 impl JoinAliases {
     pub(super) fn of(sql: &Sql, pieces: &[Piece<'_>], snapshot: &CatalogSnapshot) -> Self {
-        if !pieces.iter().any(|piece| matches!(piece, Piece::Merged(..))) {
+        if !sql.text.contains("JOIN ") {
             return JoinAliases::default();
         }
-        let (places, mut groups) = (Places::of(sql, pieces), Groups::default());
+        let scopes = JoinScopes::of(sql, pieces, snapshot);
+        let mut groups = Groups { taken: scopes.words().map(str::to_owned).collect(), ..Groups::default() };
         for id in sql.refs.iter().map(|(id, _)| *id).collect::<BTreeSet<_>>() {
             for (_, name) in snapshot.row_columns(id) {
-                let group = groups.add(name.to_owned(), places.targets.contains(&id));
+                let group = groups.add(name, scopes.targets.contains(&id));
                 groups.members.insert((id, name.to_owned()), group);
             }
         }
-        let group_of = |groups: &Groups, side: Side<'_>| {
-            let Side::Reference(number) = side else { return None };
-            let (id, Part::Column(column)) = sql.refs[number] else { return None };
-            groups.members.get(&(id, snapshot.column_name(id, column)?.to_owned())).copied()
-        };
-        for (_, sides) in &places.merged {
-            let both = sides.map(|side| match side {
-                Side::Name(name) => Some(groups.add(name.replace("\"\"", "\""), true)),
-                Side::Reference(_) => group_of(&groups, side),
-            });
-            if let [Some(left), Some(right)] = both {
+        for [left, right] in &scopes.merged {
+            if let (Some(left), Some(right)) = (groups.of(left), groups.of(right)) {
                 groups.unite(left, right);
             }
         }
-        let queries = Queries::of(&places.text);
-        for (place, sides) in &places.merged {
-            if let Some(own) = sides.iter().find_map(|side| group_of(&groups, *side)) {
-                groups.set_apart(own, places.rivals(*place, &queries));
+        let lookups = scopes.lookups(snapshot);
+        for column in lookups.iter().flat_map(|lookup| &lookup.among) {
+            if let Named::Fixed(name) = column {
+                groups.taken.insert(name.clone());
+            }
+        }
+        // A group may have taken the name of another column of a member's relation.
+        let members: Vec<(ObjectId, String, usize)> =
+            groups.members.iter().map(|((id, name), group)| (*id, name.clone(), *group)).collect();
+        for (id, _, own) in
+            members.iter().filter(|(_, name, group)| groups.names[*group].0 != *name).collect::<Vec<_>>()
+        {
+            for (.., other) in members.iter().filter(|(other, ..)| other == id) {
+                groups.set_apart(*own, *other);
+            }
+        }
+        let mut needed = Vec::new();
+        for Lookup { name, among } in &lookups {
+            let Some(own) = groups.of(name) else { continue };
+            needed.push(own);
+            for column in among {
+                let is_namesake = !matches!(column, Named::Fixed(fixed) if *fixed != groups.names[own].0);
+                if let Some(other) = is_namesake.then(|| groups.of(column)).flatten() {
+                    groups.set_apart(own, other);
+                }
             }
         }
         let named = groups.members.into_iter().map(|(column, group)| (column, groups.names[group].0.clone()));
-        JoinAliases(named.filter(|((_, own), alias)| own != alias).collect())
+        JoinAliases {
+            names: named.filter(|((_, own), alias)| own != alias).collect(),
+            needed: needed.into_iter().map(|group| groups.names[group].0.clone()).collect(),
+        }
+    }
+
+    /// `true` if no other column may get this name, since a join relies on it.
+    pub(super) fn is_needed(&self, name: &str) -> bool {
+        self.needed.contains(name)
     }
 
     /// The name of a column in the text.
     pub(super) fn name<'a>(&'a self, relation: ObjectId, own: &'a str) -> &'a str {
-        self.0.get(&(relation, own.to_owned())).map_or(own, String::as_str)
+        self.names.get(&(relation, own.to_owned())).map_or(own, String::as_str)
     }
 
     /// The text that follows a relation in FROM, with its list of aliases; `None` where it needs none.
@@ -168,7 +132,7 @@ impl JoinAliases {
         text: &str,
         snapshot: &CatalogSnapshot,
     ) -> Option<String> {
-        self.0.keys().find(|(id, _)| *id == relation)?;
+        self.names.keys().find(|(id, _)| *id == relation)?;
         let row = snapshot.user_type(relation.0)?;
         let names: Vec<String> =
             row.fields().iter().map(|f| quote_ident(self.name(relation, &f.name))).collect();

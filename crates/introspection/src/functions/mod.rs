@@ -12,6 +12,7 @@ mod define;
 mod describe;
 mod index_upkeep;
 mod join_aliases;
+mod join_scopes;
 mod kinds;
 mod logged;
 mod partition;

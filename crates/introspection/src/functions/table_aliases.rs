@@ -173,7 +173,7 @@ impl Queries {
     }
 
     /// `true` if the first place lies in the query of the second, or in one of its subqueries.
-    fn is_within(&self, place: usize, other: usize) -> bool {
+    pub(super) fn is_within(&self, place: usize, other: usize) -> bool {
         std::iter::successors(self.at[place], |query| self.outer[*query])
             .any(|query| Some(query) == self.at[other])
     }

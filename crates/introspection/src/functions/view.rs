@@ -90,22 +90,6 @@ pub(crate) fn shown(sql: &Sql, own: &[String], scope: Scope<'_>, is_pretty: bool
     let tables = TableAliases::of(sql, &pieces, scope.snapshot);
     let object = |number: usize| sql.refs.get(number).copied();
     let own_name = |id, name: &str| aliases.name(id, name).to_owned();
-    let list_of = |mark: &str| ColumnList::of(&mark.replace("\"\"", "\"")).unwrap_or_default();
-    // The columns of joins that get another name in their list, each behind the text that ends with the join's alias.
-    let mut renamed = Vec::new();
-    for pair in pieces.windows(2) {
-        if let [Piece::Text(before), Piece::Columns(mark)] = pair
-            && let list = list_of(mark)
-            && list.0.first() == Some(&Listed::IfRepeated)
-        {
-            let entries = list.entries(scope.snapshot, &object, &own_name);
-            let qualifier = format!("{}.", before.rsplit_once(") ").map_or(*before, |(_, alias)| alias));
-            let names = unique_names(&entries).into_iter().zip(&entries);
-            renamed.extend(
-                names.filter_map(|(name, (_, column, _))| Some((qualifier.clone(), (*column)?, name))),
-            );
-        }
-    }
     for (at, piece) in pieces.iter().enumerate() {
         match piece {
             Piece::Text(text) => {
@@ -131,18 +115,10 @@ pub(crate) fn shown(sql: &Sql, own: &[String], scope: Scope<'_>, is_pretty: bool
                 // FOR UPDATE OF names an item of FROM, too.
                 is_qualifier = out.ends_with(" OF ")
                     || matches!(pieces.get(at + 1), Some(Piece::Text(text)) if text.starts_with('.'));
-                let is_behind = |qualifier: &str| {
-                    out.strip_suffix(qualifier)
-                        .is_some_and(|rest| !rest.ends_with(|c: char| c.is_alphanumeric() || c == '_'))
-                };
-                let listed = renamed.iter().find(|(qualifier, (id, column), _)| {
-                    sql.refs[*number] == (*id, Part::Column(*column)) && is_behind(qualifier)
-                });
                 let (id, part) = sql.refs[*number];
                 let table_alias = tables.get(id).filter(|_| part == Part::Whole);
-                out.push_str(&match (listed, table_alias) {
-                    (Some((.., name)), _) => quote_ident(name),
-                    (None, Some(name)) if is_qualifier => name.to_owned(),
+                out.push_str(&match table_alias {
+                    Some(name) if is_qualifier => name.to_owned(),
                     _ if part == Part::Whole && tables.needs_schema(id, is_qualifier) => {
                         relation_name(id, scope, true)
                     }
@@ -162,9 +138,9 @@ pub(crate) fn shown(sql: &Sql, own: &[String], scope: Scope<'_>, is_pretty: bool
             }
             Piece::Own(number) => out.push_str(own.get(number - 1).map_or("\"?column?\"", String::as_str)),
             Piece::Columns(mark) => {
-                let list = list_of(mark);
+                let list = ColumnList::of(&mark.replace("\"\"", "\"")).unwrap_or_default();
                 let entries = list.entries(scope.snapshot, &object, &own_name);
-                let names = unique_names(&entries);
+                let names = unique_names(&entries, |name| aliases.is_needed(name));
                 let text = names.iter().map(|name| quote_ident(name)).collect::<Vec<_>>().join(", ");
                 match list.0.first() {
                     Some(Listed::Padding) => {

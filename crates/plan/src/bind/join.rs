@@ -44,10 +44,6 @@ impl Renamable {
         column.expr.cols().iter().find_map(|col| self.0.get(&col).copied())
     }
 
-    fn has(&self, column: &ScopeColumn) -> bool {
-        self.named_after(column).is_some()
-    }
-
     fn set(&mut self, column: &ScopeColumn, named_after: Option<(u32, i16)>) {
         for col in column.expr.cols().iter() {
             if let Some(origin) = named_after {
@@ -103,11 +99,14 @@ impl Binder<'_> {
             }
             _ => false,
         };
+        let mut later =
+            alias_of(factor).map(|alias| self.resolver.later_columns(alias)).unwrap_or_default().into_iter();
         for (column, _) in item.scope.columns.iter().filter(|(column, _)| !column.hidden) {
             // A sequence's columns are fixed, and have no numbers in the catalog.
             let (relation, number) =
                 (ObjectId(column.origin.0), ColumnId(column.origin.1.unsigned_abs().into()));
-            let is_renamable = is_relation && self.ctx.snapshot.column_name(relation, number).is_some();
+            let has_own_name = later.next().unwrap_or(is_relation);
+            let is_renamable = has_own_name && self.ctx.snapshot.column_name(relation, number).is_some();
             self.draft.renamable.set(column, is_renamable.then_some(column.origin));
         }
         Ok(item)
@@ -229,10 +228,6 @@ impl Binder<'_> {
             let renamable = self.resolver.reads_stored_text().then_some(&self.draft.renamable);
             let l = using_column(left, &on_left, origins[0], renamable, "left").at(*at)?;
             let r = using_column(right, &on_right, origins[1], renamable, "right").at(*at)?;
-            // The merged column goes by its name on the left, even where it has the value of the right.
-            if let Some(named_after) = renamable.map(|renamable| renamable.named_after(&l.0)) {
-                self.draft.renamable.set(&r.0, named_after);
-            }
             joined.extend([l, r]);
             l.0.expr.collect_cols(&mut self.effects.accesses.read);
             r.0.expr.collect_cols(&mut self.effects.accesses.read);
@@ -255,6 +250,11 @@ impl Binder<'_> {
                 strays.note_merged(expr.cols(), origins[0]);
             }
             merged.push((ScopeColumn { name: l.0.name.clone(), expr, hidden: false, origin }, l.1));
+        }
+        // A merged column goes by its name on the left, even where it has the value of the right.
+        for pair in joined.chunks(2).filter(|_| self.resolver.reads_stored_text()) {
+            let named_after = self.draft.renamable.named_after(&pair[0].0);
+            self.draft.renamable.set(&pair[1].0, named_after);
         }
         let condition = self.equal_pairs(pairs, names.first().map_or(0, |n| n.1))?;
         // In stored SQL another column may have got the name since, and stays.
@@ -304,8 +304,14 @@ fn using_column<'s>(
     // A column that an inner USING has merged may have another origin, but is still listed under its left table.
     let rank = |(c, table): &(ScopeColumn, usize)| {
         let is_meant = |c: &ScopeColumn| Some(c.origin) == origin;
-        let is_of_its_kind = renamable.is_some_and(|renamable| renamable.has(c) == origin.is_some());
-        (is_meant(c), scope.tables[*table].columns.iter().any(is_meant), is_of_its_kind)
+        let named_after = renamable.map(|renamable| renamable.named_after(c));
+        let is_of_its_kind = named_after.is_some_and(|own| own.is_some() == origin.is_some());
+        (
+            is_meant(c),
+            named_after == Some(origin),
+            scope.tables[*table].columns.iter().any(is_meant),
+            is_of_its_kind,
+        )
     };
     let best = named.clone().map(rank).max();
     let mut found = None;

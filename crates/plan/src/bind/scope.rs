@@ -179,6 +179,10 @@ impl Binder<'_> {
             Some(mark) => matches!(mark, Mark::Merged(..)),
             None => self.resolver.reads_stored_text() && !self.resolver.is_in_definition,
         };
+        let origin = match mark {
+            Some(Mark::Merged(left, _)) => self.resolver.side_origin(left),
+            _ => None,
+        };
         let name = &*self.resolver.unmarked(name);
         // A table of a subquery may have got a column of that name since.
         let mut joins = std::iter::successors(Some(scope).filter(|_| is_merged), |s| s.parent);
@@ -191,9 +195,13 @@ impl Binder<'_> {
                 if s.from.is_table_name(c) && is_column() {
                     continue;
                 }
+                // A rename may have given two merged columns one name.
+                let rank = |c: &ScopeColumn| {
+                    (c.expr.as_column().is_none(), self.draft.renamable.named_after(c) == origin)
+                };
                 match found {
                     Some(_) if !is_merged => return Err(ambiguous(name, position)),
-                    Some((first, _)) if first.expr.as_column().is_none() => {}
+                    Some((first, _)) if first.expr.as_column().is_none() && rank(first) >= rank(&c.0) => {}
                     _ => found = Some(c),
                 }
             }
@@ -216,11 +224,8 @@ impl Binder<'_> {
                         None => {}
                     },
                 }
-                if let Some(Mark::Merged(left, _)) = mark {
-                    let left = self.resolver.side_origin(left);
-                    if let Some(strays) = &mut self.resolver.stray_marks {
-                        strays.check_merged(c, left);
-                    }
+                if let (Some(Mark::Merged(..)), Some(strays)) = (mark, &mut self.resolver.stray_marks) {
+                    strays.check_merged(c, origin);
                 }
                 self.note_ref(c, &s.from.tables[*t], position);
                 return Ok(Some(c.expr.clone()));

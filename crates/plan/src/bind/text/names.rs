@@ -234,10 +234,11 @@ impl<'q> Writer<'_, 'q> {
             let mut sides = Vec::new();
             factors(factor, &mut sides);
             let sides = level.items.iter().filter(|item| sides.iter().any(|side| item.is(side)));
+            let names: Vec<Arc<str>> = columns.iter().map(|column| column.name.clone()).collect();
             for column in &mut columns {
-                if let Some(own) =
-                    sides.clone().flat_map(|side| &side.columns).find(|c| c.name == column.name)
-                {
+                let is_repeated = names.iter().filter(|name| **name == column.name).count() > 1;
+                let is_it = |c: &&Column| c.name == column.name && (!is_repeated || c.col == column.col);
+                if let Some(own) = sides.clone().flat_map(|side| &side.columns).find(is_it) {
                     column.text = own.text.clone();
                 }
             }
@@ -547,7 +548,9 @@ impl<'q> Writer<'_, 'q> {
             let layout = item.layout.clone();
             return format!("({})", self.column_list(&layout).mark());
         }
-        let names = item.columns.iter().filter(|c| c.col.is_some()).map(|c| quote_ident(&c.name));
+        // A join may compute a merged column.
+        let is_join = matches!(factor, TableFactor::NestedJoin { .. });
+        let names = item.columns.iter().filter(|c| is_join || c.col.is_some()).map(|c| quote_ident(&c.name));
         format!("({})", names.collect::<Vec<_>>().join(", "))
     }
 }

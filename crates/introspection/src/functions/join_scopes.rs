@@ -1,0 +1,315 @@
+//! The names that joins rely on in a stored text, and the columns among which each must be unique.
+//!
+//! USING, a join's alias and a merged column find a column by its name among those of several items. The name was
+//! unique when the text was stored, but a column may have been renamed or added since.
+
+use std::collections::BTreeSet;
+use std::ops::Range;
+
+use meridian_catalog::{CatalogSnapshot, ColumnList, Listed, ObjectId, Part, Piece, Side, Sql};
+
+use super::table_aliases::{NAME, Queries};
+use super::unqualified::lexeme_length;
+
+/// A column as the text names it.
+#[derive(Clone, PartialEq, Eq)]
+pub(super) enum Named {
+    /// It goes by its present name in this relation.
+    Stored(ObjectId, String),
+    /// The text gives it this name.
+    Fixed(String),
+}
+
+/// A name that the text relies on, and the columns that it could be taken for.
+pub(super) struct Lookup {
+    pub(super) name: Named,
+    pub(super) among: Vec<Named>,
+}
+
+#[derive(PartialEq)]
+enum Kind<'a> {
+    /// An identifier, without its quotes.
+    Word(String),
+    /// A key word, a literal or a sign.
+    Other(&'a str),
+    Relation(ObjectId),
+    /// A marked column, or the left side of a merged one.
+    Column(Named),
+    List {
+        columns: Vec<Named>,
+        is_alias_list: bool,
+    },
+}
+
+struct Token<'a> {
+    kind: Kind<'a>,
+    /// Its place in the text in which [`NAME`] stands for each mark.
+    at: usize,
+    /// The innermost opening parenthesis before it that is still open, or that it closes.
+    open: Option<usize>,
+}
+
+/// The columns that an item of FROM shows. They hide those of the items that begin within its `tokens`.
+struct Item {
+    tokens: Range<usize>,
+    columns: Vec<Named>,
+}
+
+/// A stored text as tokens. Joins have their parentheses there.
+pub(super) struct JoinScopes<'a> {
+    tokens: Vec<Token<'a>>,
+    queries: Queries,
+    /// The pairs of columns that USING joins.
+    pub(super) merged: Vec<[Named; 2]>,
+    /// The relations that a statement writes. SQL allows them no list of aliases.
+    pub(super) targets: BTreeSet<ObjectId>,
+}
+
+fn kind_of(lexeme: &str) -> Kind<'_> {
+    match lexeme.strip_prefix('"').and_then(|rest| rest.strip_suffix('"')) {
+        Some(quoted) => Kind::Word(quoted.replace("\"\"", "\"")),
+        // Key words are in upper case.
+        None if lexeme.starts_with(|c: char| c == '_' || c.is_ascii_lowercase()) => {
+            Kind::Word(lexeme.to_owned())
+        }
+        None => Kind::Other(lexeme),
+    }
+}
+
+fn list_of(mark: &str, sql: &Sql, snapshot: &CatalogSnapshot) -> Kind<'static> {
+    let list = ColumnList::of(&mark.replace("\"\"", "\"")).unwrap_or_default();
+    if list.0.first() == Some(&Listed::Padding) {
+        return Kind::Other("");
+    }
+    let entries = list.entries(snapshot, &|number| sql.refs.get(number).copied(), &|_, own| own.to_owned());
+    let columns = entries.into_iter().map(|(name, stored, _)| match stored {
+        Some((id, _)) => Named::Stored(id, name),
+        None => Named::Fixed(name),
+    });
+    Kind::List { columns: columns.collect(), is_alias_list: list.0.first() != Some(&Listed::IfRepeated) }
+}
+
+impl<'a> JoinScopes<'a> {
+    pub(super) fn of(sql: &Sql, pieces: &[Piece<'a>], snapshot: &CatalogSnapshot) -> Self {
+        let column = |number: usize| match sql.refs[number] {
+            (id, Part::Column(column)) => {
+                Some(Named::Stored(id, snapshot.column_name(id, column)?.to_owned()))
+            }
+            _ => None,
+        };
+        let side = |side: Side<'_>| match side {
+            Side::Reference(number) => column(number),
+            Side::Name(name) => Some(Named::Fixed(name.replace("\"\"", "\""))),
+        };
+        let (mut text, mut kinds) = (String::new(), Vec::new());
+        let (mut merged, mut targets) = (Vec::new(), BTreeSet::new());
+        for piece in pieces {
+            let mut rest = match *piece {
+                Piece::Text(own) => own,
+                Piece::Control(b'(') => "(",
+                Piece::Control(b')') => ")",
+                Piece::Control(_) => "",
+                mark => {
+                    let kind = match mark {
+                        Piece::Reference(number) if sql.refs[number].1 == Part::Whole => {
+                            let (id, before) = (sql.refs[number].0, text.trim_end_matches("ONLY "));
+                            if ["UPDATE ", "DELETE FROM ", " INTO "]
+                                .iter()
+                                .any(|words| before.ends_with(words))
+                            {
+                                targets.insert(id);
+                            }
+                            Some(Kind::Relation(id))
+                        }
+                        Piece::Reference(number) => column(number).map(Kind::Column),
+                        Piece::Merged(left, right) => {
+                            merged.extend(side(left).zip(side(right)).map(<[Named; 2]>::from));
+                            side(left).map(Kind::Column)
+                        }
+                        Piece::Columns(mark) => Some(list_of(mark, sql, snapshot)),
+                        _ => None,
+                    };
+                    kinds.push((text.len(), kind.unwrap_or(Kind::Other(""))));
+                    text.push(NAME);
+                    ""
+                }
+            };
+            while !rest.is_empty() {
+                let lexeme;
+                (lexeme, rest) = rest.split_at(lexeme_length(rest));
+                kinds.extend((!lexeme.trim().is_empty()).then(|| (text.len(), kind_of(lexeme))));
+                text.push_str(lexeme);
+            }
+        }
+        let (mut tokens, mut open) = (Vec::new(), Vec::new());
+        for (at, kind) in kinds {
+            let around = if kind == Kind::Other(")") { open.pop() } else { open.last().copied() };
+            open.extend((kind == Kind::Other("(")).then_some(tokens.len()));
+            tokens.push(Token { kind, at, open: around });
+        }
+        JoinScopes { tokens, queries: Queries::of(&text), merged, targets }
+    }
+
+    /// The identifiers of the text.
+    pub(super) fn words(&self) -> impl Iterator<Item = &str> {
+        self.tokens
+            .iter()
+            .filter_map(|token| if let Kind::Word(word) = &token.kind { Some(&**word) } else { None })
+    }
+
+    fn kind(&self, at: usize) -> Option<&Kind<'a>> {
+        self.tokens.get(at).map(|token| &token.kind)
+    }
+
+    fn is(&self, at: usize, text: &str) -> bool {
+        matches!(self.kind(at), Some(Kind::Other(own)) if *own == text)
+    }
+
+    fn follows(&self, at: usize, text: &str) -> bool {
+        at > 0 && self.is(at - 1, text)
+    }
+
+    fn name(&self, at: usize) -> Option<Named> {
+        match self.kind(at)? {
+            Kind::Word(word) => Some(Named::Fixed(word.clone())),
+            Kind::Column(column) => Some(column.clone()),
+            _ => None,
+        }
+    }
+
+    fn query(&self, at: usize) -> Option<usize> {
+        self.queries.at[self.tokens[at].at]
+    }
+
+    /// The names within the parentheses that open at `open`, and the place behind these; `None` if they have more.
+    fn names_in(&self, open: usize) -> Option<(Vec<Named>, usize)> {
+        let (mut names, mut at) = (Vec::new(), open);
+        while self.is(at, if at == open { "(" } else { "," }) {
+            match self.kind(at + 1)? {
+                Kind::List { columns, .. } => names.extend(columns.iter().cloned()),
+                _ => names.push(self.name(at + 1)?),
+            }
+            at += 2;
+        }
+        (at > open && self.is(at, ")")).then_some((names, at + 1))
+    }
+
+    /// The names of the results of the subquery within these parentheses.
+    fn results(&self, open: usize, close: usize) -> Vec<Named> {
+        let own = (open + 1..close).filter(|at| self.tokens[*at].open == Some(open));
+        let listed = own.skip_while(|at| !self.is(*at, "SELECT")).take_while(|at| !self.is(*at, "FROM"));
+        let is_last = |at: &usize| [",", "FROM", ")", "UNION"].iter().any(|end| self.is(at + 1, end));
+        let names = listed.filter(|at| is_last(at) && (self.follows(*at, "AS") || self.follows(*at, ".")));
+        names.filter_map(|at| self.name(at)).collect()
+    }
+
+    /// The results of the WITH queries of this name.
+    fn results_of_query(&self, name: &Kind<'_>) -> Vec<Named> {
+        let definitions = (0..self.tokens.len()).filter(|at| self.kind(*at) == Some(name));
+        let results = definitions.filter_map(|at| match self.names_in(at + 1) {
+            Some((names, end)) => self.is(end, "AS").then_some(names),
+            None if self.is(at + 1, "AS") => {
+                let open = (at + 2..at + 5).find(|open| self.is(*open, "("))?;
+                let is_end = |end: &usize| self.is(*end, ")") && self.tokens[*end].open == Some(open);
+                Some(self.results(open, (open..self.tokens.len()).find(is_end)?))
+            }
+            None => None,
+        });
+        results.flatten().collect()
+    }
+
+    /// The item of FROM whose relation, or whose closing parenthesis, stands at `at`.
+    fn item(&self, at: usize, snapshot: &CatalogSnapshot) -> Option<Item> {
+        let token = &self.tokens[at];
+        let start = if self.is(at, ")") { token.open? } else { at };
+        let has_alias = matches!(self.kind(at + 1), Some(Kind::Word(_)));
+        let is_in_from = || ["FROM", "JOIN", ",", "("].iter().any(|before| self.follows(at, before));
+        let is_qualifier = self.is(at + 1, ".");
+        let columns = match (&token.kind, self.names_in(at + 2).filter(|_| has_alias), self.kind(at + 2)) {
+            (Kind::Relation(_) | Kind::Word(_) | Kind::Other(")" | "ORDINALITY"), Some((names, _)), _) => {
+                names
+            }
+            (Kind::Other(")"), None, Some(Kind::List { columns, is_alias_list: false })) => {
+                // This list may not be shown, so it hides nothing.
+                return Some(Item { tokens: at..at + 1, columns: columns.clone() });
+            }
+            (Kind::Other(")"), None, _) if has_alias && self.query(start + 1) != self.query(at + 1) => {
+                self.results(start, at)
+            }
+            (Kind::Relation(id), None, _) if !is_qualifier && !self.follows(at, "OF") => {
+                let columns = snapshot.row_columns(*id).into_iter();
+                columns.map(|(_, name)| Named::Stored(*id, name.to_owned())).collect()
+            }
+            (Kind::Word(_), None, _) if !is_qualifier && is_in_from() && self.is(0, "WITH") => {
+                self.results_of_query(&token.kind)
+            }
+            _ => return None,
+        };
+        Some(Item { tokens: start..at + 1, columns })
+    }
+
+    /// The columns that are visible among these tokens, in the query of `place`, or else in those around it too.
+    fn columns(&self, items: &[Item], tokens: Range<usize>, place: usize, has_outer: bool) -> Vec<Named> {
+        let is_near = |item: &&Item| {
+            // A subquery's closing parenthesis belongs to the query around it.
+            let (own, end) = (self.tokens[place].at, item.tokens.end - 1);
+            tokens.start <= item.tokens.start
+                && item.tokens.end <= tokens.end
+                && !item.tokens.contains(&place)
+                && (self.query(end) == self.query(place)
+                    || has_outer && self.queries.is_within(own, self.tokens[end].at))
+        };
+        let near: Vec<&Item> = items.iter().filter(is_near).collect();
+        let is_hidden = |item: &Item| {
+            near.iter()
+                .any(|outer| outer.tokens.start < item.tokens.start && item.tokens.end < outer.tokens.end)
+        };
+        near.iter().filter(|item| !is_hidden(item)).flat_map(|item| item.columns.iter().cloned()).collect()
+    }
+
+    /// All names that are looked up among the columns of several items.
+    pub(super) fn lookups(&self, snapshot: &CatalogSnapshot) -> Vec<Lookup> {
+        let all = 0..self.tokens.len();
+        let items: Vec<Item> = all.clone().filter_map(|at| self.item(at, snapshot)).collect();
+        let (mut lookups, mut in_using, mut used) = (Vec::new(), BTreeSet::new(), Vec::new());
+        for at in all.clone().filter(|at| self.is(*at, "USING")) {
+            let Some((names, end)) = self.names_in(at + 1) else { continue };
+            let among = self.columns(&items, self.tokens[at].open.unwrap_or(0)..at, at, false);
+            in_using.extend(at..end);
+            used.extend(names.iter().cloned());
+            lookups.extend(names.into_iter().map(|name| Lookup { name, among: among.clone() }));
+        }
+        // The closing parentheses of the joins that have an alias, but no list of aliases.
+        let joins = all.clone().filter(|at| {
+            self.is(*at, ")")
+                && matches!(self.kind(at + 1), Some(Kind::Word(_)))
+                && !self.is(at + 2, "(")
+                && self.tokens[*at].open.is_some_and(|open| self.query(open + 1) == self.query(*at))
+        });
+        let joins: Vec<usize> = joins.collect();
+        for at in all.clone().filter(|at| !in_using.contains(at)) {
+            let Some(name) = self.name(at) else { continue };
+            if self.follows(at, ".") {
+                for &end in joins.iter().filter(|end| at > 1 && self.kind(*end + 1) == self.kind(at - 2)) {
+                    let tokens = self.tokens[end].open.unwrap_or(0)..end + 1;
+                    let among = self.columns(&items, tokens, end + 1, false);
+                    lookups.push(Lookup { name: name.clone(), among });
+                }
+            } else if used.contains(&name) && self.is_value(at) {
+                lookups.push(Lookup { name, among: self.columns(&items, all.clone(), at, true) });
+            }
+        }
+        lookups
+    }
+
+    /// `false` for a name that the text defines, that qualifies another, or that is called.
+    fn is_value(&self, at: usize) -> bool {
+        let is_alias = |at: usize| {
+            at > 0
+                && (self.follows(at, ")")
+                    || matches!(self.kind(at - 1), Some(Kind::Relation(_) | Kind::Word(_))))
+        };
+        let is_listed = self.tokens[at].open.is_some_and(|open| open > 0 && is_alias(open - 1));
+        !(self.follows(at, "AS") || self.is(at + 1, ".") || self.is(at + 1, "(") || is_alias(at) || is_listed)
+    }
+}
