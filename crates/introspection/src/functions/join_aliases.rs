@@ -98,14 +98,11 @@ impl JoinAliases {
             }
         }
         let mut needed = Vec::new();
-        for Lookup { name, among } in &lookups {
-            let Some(own) = groups.of(name) else { continue };
-            needed.push(own);
-            for column in among {
-                let is_namesake = !matches!(column, Named::Fixed(fixed) if *fixed != groups.names[own].0);
-                if let Some(other) = is_namesake.then(|| groups.of(column)).flatten() {
-                    groups.set_apart(own, other);
-                }
+        for Lookup { names, among } in &lookups {
+            let others: BTreeSet<usize> = among.iter().filter_map(|column| groups.of(column)).collect();
+            for own in names.iter().filter_map(|name| groups.of(name)).collect::<Vec<_>>() {
+                needed.push(own);
+                others.iter().for_each(|other| groups.set_apart(own, *other));
             }
         }
         let named = groups.members.into_iter().map(|(column, group)| (column, groups.names[group].0.clone()));

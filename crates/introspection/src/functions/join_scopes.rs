@@ -20,9 +20,9 @@ pub(super) enum Named {
     Fixed(String),
 }
 
-/// A name that the text relies on, and the columns that it could be taken for.
+/// Names that the text relies on, and the columns that they could be taken for.
 pub(super) struct Lookup {
-    pub(super) name: Named,
+    pub(super) names: Vec<Named>,
     pub(super) among: Vec<Named>,
 }
 
@@ -223,7 +223,9 @@ impl<'a> JoinScopes<'a> {
         let token = &self.tokens[at];
         let start = if self.is(at, ")") { token.open? } else { at };
         let has_alias = matches!(self.kind(at + 1), Some(Kind::Word(_)));
-        let is_in_from = || ["FROM", "JOIN", ",", "("].iter().any(|before| self.follows(at, before));
+        let is_in_from = || {
+            ["FROM", "JOIN", ",", "("].iter().any(|before| self.follows(at, before)) && !self.is(at + 1, "(")
+        };
         let is_qualifier = self.is(at + 1, ".");
         let columns = match (&token.kind, self.names_in(at + 2).filter(|_| has_alias), self.kind(at + 2)) {
             (Kind::Relation(_) | Kind::Word(_) | Kind::Other(")" | "ORDINALITY"), Some((names, _)), _) => {
@@ -240,24 +242,27 @@ impl<'a> JoinScopes<'a> {
                 let columns = snapshot.row_columns(*id).into_iter();
                 columns.map(|(_, name)| Named::Stored(*id, name.to_owned())).collect()
             }
-            (Kind::Word(_), None, _) if !is_qualifier && is_in_from() && self.is(0, "WITH") => {
-                self.results_of_query(&token.kind)
-            }
+            (Kind::Word(_), None, _) if !is_qualifier && is_in_from() => self.results_of_query(&token.kind),
             _ => return None,
         };
         Some(Item { tokens: start..at + 1, columns })
     }
 
-    /// The columns that are visible among these tokens, in the query of `place`, or else in those around it too.
-    fn columns(&self, items: &[Item], tokens: Range<usize>, place: usize, has_outer: bool) -> Vec<Named> {
+    /// `true` if the first token lies in the query of the second, or in one of its subqueries.
+    fn is_within(&self, at: usize, other: usize) -> bool {
+        self.queries.is_within(self.tokens[at].at, self.tokens[other].at)
+    }
+
+    /// The columns that are visible among these tokens, from the query of `place` out to that of `outermost`.
+    fn columns(&self, items: &[Item], tokens: Range<usize>, place: usize, outermost: usize) -> Vec<Named> {
         let is_near = |item: &&Item| {
             // A subquery's closing parenthesis belongs to the query around it.
-            let (own, end) = (self.tokens[place].at, item.tokens.end - 1);
+            let last = item.tokens.end - 1;
             tokens.start <= item.tokens.start
                 && item.tokens.end <= tokens.end
                 && !item.tokens.contains(&place)
-                && (self.query(end) == self.query(place)
-                    || has_outer && self.queries.is_within(own, self.tokens[end].at))
+                && self.is_within(place, last)
+                && self.is_within(last, outermost)
         };
         let near: Vec<&Item> = items.iter().filter(is_near).collect();
         let is_hidden = |item: &Item| {
@@ -267,49 +272,64 @@ impl<'a> JoinScopes<'a> {
         near.iter().filter(|item| !is_hidden(item)).flat_map(|item| item.columns.iter().cloned()).collect()
     }
 
+    /// `true` for the closing parenthesis of a join that has an alias, but no list of aliases.
+    fn ends_named_join(&self, at: usize) -> bool {
+        self.is(at, ")")
+            && matches!(self.kind(at + 1), Some(Kind::Word(_)))
+            && !self.is(at + 2, "(")
+            && self.tokens[at].open.is_some_and(|open| self.query(open + 1) == self.query(at))
+    }
+
     /// All names that are looked up among the columns of several items.
     pub(super) fn lookups(&self, snapshot: &CatalogSnapshot) -> Vec<Lookup> {
         let all = 0..self.tokens.len();
-        let items: Vec<Item> = all.clone().filter_map(|at| self.item(at, snapshot)).collect();
-        let (mut lookups, mut in_using, mut used) = (Vec::new(), BTreeSet::new(), Vec::new());
-        for at in all.clone().filter(|at| self.is(*at, "USING")) {
-            let Some((names, end)) = self.names_in(at + 1) else { continue };
-            let among = self.columns(&items, self.tokens[at].open.unwrap_or(0)..at, at, false);
-            in_using.extend(at..end);
-            used.extend(names.iter().cloned());
-            lookups.extend(names.into_iter().map(|name| Lookup { name, among: among.clone() }));
+        let using = all.clone().filter(|at| self.is(*at, "USING"));
+        let using: Vec<_> = using.filter_map(|at| Some((at, self.names_in(at + 1)?))).collect();
+        let joins: Vec<usize> = all.clone().filter(|at| self.ends_named_join(*at)).collect();
+        if using.is_empty() && joins.is_empty() {
+            return Vec::new();
         }
-        // The closing parentheses of the joins that have an alias, but no list of aliases.
-        let joins = all.clone().filter(|at| {
-            self.is(*at, ")")
-                && matches!(self.kind(at + 1), Some(Kind::Word(_)))
-                && !self.is(at + 2, "(")
-                && self.tokens[*at].open.is_some_and(|open| self.query(open + 1) == self.query(*at))
-        });
-        let joins: Vec<usize> = joins.collect();
-        for at in all.clone().filter(|at| !in_using.contains(at)) {
+        let items: Vec<Item> = all.clone().filter_map(|at| self.item(at, snapshot)).collect();
+        let mut lookups = Vec::new();
+        for (at, (names, _)) in &using {
+            let among = self.columns(&items, self.tokens[*at].open.unwrap_or(0)..*at, *at, *at);
+            lookups.push(Lookup { names: names.clone(), among });
+        }
+        for end in joins {
+            let uses = all.clone().filter(|at| {
+                self.kind(*at) == self.kind(end + 1) && self.is(at + 1, ".") && self.is_within(*at, end)
+            });
+            let among = self.columns(&items, self.tokens[end].open.unwrap_or(0)..end + 1, end + 1, end);
+            lookups.push(Lookup { names: uses.filter_map(|at| self.name(at + 2)).collect(), among });
+        }
+        // A name without a qualifier is a merged column of the innermost query that has one.
+        for at in all.clone().filter(|at| self.is_value(*at)) {
             let Some(name) = self.name(at) else { continue };
-            if self.follows(at, ".") {
-                for &end in joins.iter().filter(|end| at > 1 && self.kind(*end + 1) == self.kind(at - 2)) {
-                    let tokens = self.tokens[end].open.unwrap_or(0)..end + 1;
-                    let among = self.columns(&items, tokens, end + 1, false);
-                    lookups.push(Lookup { name: name.clone(), among });
-                }
-            } else if used.contains(&name) && self.is_value(at) {
-                lookups.push(Lookup { name, among: self.columns(&items, all.clone(), at, true) });
+            let merging =
+                using.iter().filter(|(own, (names, _))| names.contains(&name) && self.is_within(at, *own));
+            if let Some(outermost) = merging.map(|(own, _)| *own).max_by_key(|own| self.query(*own)) {
+                lookups.push(Lookup {
+                    names: vec![name],
+                    among: self.columns(&items, all.clone(), at, outermost),
+                });
             }
         }
         lookups
     }
 
-    /// `false` for a name that the text defines, that qualifies another, or that is called.
+    /// `true` if a name at this place would be a column without a qualifier.
     fn is_value(&self, at: usize) -> bool {
-        let is_alias = |at: usize| {
-            at > 0
-                && (self.follows(at, ")")
-                    || matches!(self.kind(at - 1), Some(Kind::Relation(_) | Kind::Word(_))))
-        };
-        let is_listed = self.tokens[at].open.is_some_and(|open| open > 0 && is_alias(open - 1));
-        !(self.follows(at, "AS") || self.is(at + 1, ".") || self.is(at + 1, "(") || is_alias(at) || is_listed)
+        let is_name = |at: usize| matches!(self.kind(at), Some(Kind::Relation(_) | Kind::Word(_)));
+        let is_alias = |at: usize| at > 0 && (self.follows(at, ")") || is_name(at - 1));
+        let is_listed = self.tokens[at].open.filter(|open| *open > 0).is_some_and(|open| {
+            is_alias(open - 1)
+                || self.is(open - 1, "USING")
+                || matches!(self.kind(open - 1), Some(Kind::Relation(_)))
+                || self.is(open - 1, "EXTRACT") && at == open + 1
+        });
+        !(["AS", ".", ":"].iter().any(|before| self.follows(at, before))
+            || [".", "("].iter().any(|behind| self.is(at + 1, behind))
+            || is_alias(at)
+            || is_listed)
     }
 }
