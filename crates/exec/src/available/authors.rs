@@ -278,6 +278,25 @@ fn identity(layout: &Stamping, row: &[Datum]) -> Result<Values> {
     Ok(if moved_from.is_empty() { layout.key_values(row) } else { moved_from })
 }
 
+/// The settings that the table's row triggers name. At the turn they may run for another event, or take another branch.
+fn settings_of_triggers(catalog: &CatalogSnapshot, table: &TableDesc) -> BTreeSet<String> {
+    let functions =
+        table.notes.triggers.iter().filter(|trigger| trigger.is_of_rows).map(|trigger| trigger.function);
+    let mut names = BTreeSet::new();
+    for id in catalog.definitions_behind("", functions) {
+        let Some(Object::Routine(routine)) = catalog.object(id) else { continue };
+        let body = routine.body.to_ascii_lowercase();
+        let arguments = body.split("current_setting").skip(1);
+        let literals = arguments.filter_map(|rest| {
+            rest.trim_start_matches(['(', ' ', '\n']).strip_prefix('\'')?.split_once('\'')
+        });
+        names.extend(literals.map(|(name, _)| name.to_owned()));
+        let replaced = routine.settings.iter().filter(|(name, _)| name.contains('.'));
+        names.extend(replaced.map(|(name, _)| name.to_ascii_lowercase()));
+    }
+    names
+}
+
 impl Authors {
     pub(super) fn note(
         &mut self,
@@ -376,7 +395,11 @@ impl Authors {
         author.view_sums =
             author.views.iter().map(|view| view_sum(catalog, *view).unwrap_or_default()).collect();
         if table.notes.security.enabled || !table.notes.triggers.is_empty() || !author.views.is_empty() {
-            author.add_settings(stmt, self.settings_read.iter().map(String::as_str).chain(IMPLICIT_SETTINGS));
+            let named = settings_of_triggers(catalog, table);
+            author.add_settings(
+                stmt,
+                self.settings_read.iter().chain(&named).map(String::as_str).chain(IMPLICIT_SETTINGS),
+            );
         }
         let of_access = |access: &&Access| Author {
             view_owner: access.owner.as_deref().map(|owner| Role::named(catalog, owner, true)),
