@@ -63,11 +63,12 @@ def turn_seconds(size: Size) -> int:
     return 2 if size.small_warehouses else 20
 
 
-def turn(size: Size, urls: list[str], script: Path) -> tuple[float, float, int]:
+def turn(size: Size, urls: list[str], script: Path, warm_up: int = 0) -> tuple[float, float, int]:
     """Orders a second, the seconds of the longest order, and the number of orders that the client had to retry."""
     seconds = turn_seconds(size)
     with tempfile.TemporaryDirectory() as logs:
-        command = [f"{PROGRAMS}/pgbench", "-n", "-Mprepared", "--max-tries=100", f"-T{seconds}", f"-f{script}",
+        command = [f"{PROGRAMS}/pgbench", "-n", "-Mprepared", "--max-tries=100", f"-T{warm_up + seconds}",
+                   f"-f{script}",
                    # Two that start in the same microsecond would otherwise draw the same keys.
                    "--random-seed=rand",
                    f"-c{1 if size.small_warehouses else CLIENTS_A_NODE}", "--log", f"--log-prefix={logs}/orders"]
@@ -81,8 +82,9 @@ def turn(size: Size, urls: list[str], script: Path) -> tuple[float, float, int]:
     longest = max(int(order[2]) for order in orders) / 1e6
     # Clients finish their last orders after the turn, and more clients would gain more by that.
     ends = [int(order[4]) + int(order[5]) / 1e6 for order in orders]
-    began = min(end - int(order[2]) / 1e6 for end, order in zip(ends, orders, strict=True))
-    return sum(end <= began + seconds for end in ends) / seconds, longest, sum(order[-1] != "0" for order in orders)
+    began = warm_up + min(end - int(order[2]) / 1e6 for end, order in zip(ends, orders, strict=True))
+    rate = sum(began < end <= began + seconds for end in ends) / seconds
+    return rate, longest, sum(order[-1] != "0" for order in orders)
 
 
 def create_shop(size: Size, url: str, script: Path, by_tenant: bool) -> None:
@@ -102,7 +104,9 @@ def on_postgres(size: Size, port: int, by_tenant: bool) -> float:
         create_shop(size, url, script, by_tenant)
         for server, group in zip(postgres.processes.values(), groups, strict=False):
             confine(server, group)
-        return statistics.median(turn(size, [url] * 3, script)[0] for _ in range(size.turns))
+        # Each turn connects anew, and PostgreSQL's new processes take a good part of so small a quota.
+        warm_up = turn_seconds(size) // 2
+        return statistics.median(turn(size, [url] * 3, script, warm_up)[0] for _ in range(size.turns))
 
 
 def grow(size: Size, port: int, by_tenant: bool) -> list[float]:
@@ -141,7 +145,8 @@ def show(size: Size, rows: Rows) -> Text:
     lines: list[list[str | float]] = [[name, *values, f"{retried:.0f}"] for name, (*values, retried) in rows.items()]
     method = (f"Each server has {CORES} cores. Rates are the medians of {size.turns} turns of {turn_seconds(size)} s, "
               f"and on nine nodes of the last {2 * size.turns} of {3 * size.turns}. The last two columns cover all "
-              "of Meridian's turns. The servers run one after the other, so a shared machine's speed can differ.")
+              "of Meridian's turns. PostgreSQL warms up before each of its own. "
+              "The servers run one after the other, so a shared machine's speed can differ.")
     return Text([table(head, lines), paragraph(method)])
 
 
