@@ -1,6 +1,7 @@
 //! Joins in FROM, with their USING columns.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use meridian_catalog::{ColumnId, Mark, ObjectId};
 use meridian_datum::{Result, SqlError, SqlState};
@@ -33,23 +34,44 @@ pub(super) fn constraint_of(operator: &JoinOperator) -> Option<&JoinConstraint> 
 /// The columns in stored SQL that go by their current names in a table or a view. The text gives the others their
 /// names, as it does to those of a subquery. USING has marks for the former and names for the latter.
 #[derive(Debug, Default)]
-pub(super) struct Renamable(BTreeMap<ColId, (u32, i16)>);
+pub(super) struct Renamable {
+    columns: BTreeMap<ColId, (u32, i16)>,
+    /// The naming of a join's columns under its alias. A USING further out changes only `columns`.
+    in_joins: BTreeMap<(Arc<str>, ColId), Option<(u32, i16)>>,
+}
 
 impl Renamable {
     /// The origin of the stored column whose name a column goes by. A merged column may have another origin itself.
     pub(super) fn named_after(&self, column: &ScopeColumn) -> Option<(u32, i16)> {
-        if self.0.is_empty() {
+        if self.columns.is_empty() {
             return None;
         }
-        column.expr.cols().iter().find_map(|col| self.0.get(&col).copied())
+        column.expr.cols().iter().find_map(|col| self.columns.get(&col).copied())
+    }
+
+    /// Like [`Self::named_after`], for a column that is qualified by `table`.
+    pub(super) fn named_in(&self, table: &ScopeTable, column: &ScopeColumn) -> Option<(u32, i16)> {
+        let kept =
+            column.expr.cols().iter().next().and_then(|col| self.in_joins.get(&(table.alias.clone(), col)));
+        kept.copied().unwrap_or_else(|| self.named_after(column))
+    }
+
+    /// Keeps the present naming of a join's columns for its alias.
+    fn keep(&mut self, scope: &FromScope) {
+        for table in &scope.tables {
+            for column in table.columns.iter() {
+                let Some(col) = column.expr.cols().iter().next() else { continue };
+                self.in_joins.insert((table.alias.clone(), col), self.named_after(column));
+            }
+        }
     }
 
     fn set(&mut self, column: &ScopeColumn, named_after: Option<(u32, i16)>) {
         for col in column.expr.cols().iter() {
             if let Some(origin) = named_after {
-                self.0.insert(col, origin);
+                self.columns.insert(col, origin);
             } else {
-                self.0.remove(&col);
+                self.columns.remove(&col);
             }
         }
     }
@@ -93,7 +115,12 @@ impl Binder<'_> {
         self.resolver.note_aliased_join(factor, &item.scope)?;
         let has_list = alias_of(factor).is_some_and(|alias| !alias.columns.is_empty());
         let is_relation = match factor {
-            TableFactor::NestedJoin { .. } if !has_list => return Ok(item),
+            TableFactor::NestedJoin { alias, .. } if !has_list => {
+                if alias.is_some() {
+                    self.draft.renamable.keep(&item.scope);
+                }
+                return Ok(item);
+            }
             TableFactor::Table { name, args: None, .. } if !has_list => {
                 names_of(name)?.first().is_some_and(|part| Mark::of(part).is_some())
             }
