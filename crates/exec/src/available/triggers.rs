@@ -54,7 +54,7 @@ impl Guard {
     /// the row count only with an `editor`, which completes that row.
     ///
     /// # Errors
-    /// Those of the triggers, 55000 if one skips the row, and 42501 if one reads a setting that the write lacks.
+    /// A trigger's own error, 55000 if it skips the row, and 42501 if it reads a setting that the write lacks.
     pub(super) async fn ask_triggers(
         &self,
         stmt: &Statement,
