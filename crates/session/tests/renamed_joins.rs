@@ -142,7 +142,7 @@ async fn views_and_their_texts_outlive_new_names() {
     let mut session = world.session().await;
     let seeds = if std::env::var_os("MORE_SEEDS").is_some() { 0..1_000 } else { 0..21 };
     // These have found rare faults.
-    for seed in seeds.chain([84, 192, 317, 368, 410]).collect::<BTreeSet<u64>>() {
+    for seed in seeds.chain([84, 192, 317, 368, 410, 913]).collect::<BTreeSet<u64>>() {
         check(&mut session, seed).await;
     }
 }

@@ -334,8 +334,8 @@ fn using_column<'s>(
         let named_after = renamable.map(|renamable| renamable.named_after(c));
         let is_of_its_kind = named_after.is_some_and(|own| own.is_some() == origin.is_some());
         (
-            is_meant(c),
             named_after == Some(origin),
+            is_meant(c),
             scope.tables[*table].columns.iter().any(is_meant),
             is_of_its_kind,
         )

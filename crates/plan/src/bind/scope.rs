@@ -381,7 +381,7 @@ impl Binder<'_> {
         // A join may have got another column of this name since its text was stored.
         let named = t.columns.iter().filter(|c| *c.name == *name);
         let rank =
-            |c: &ScopeColumn| (Some(c.origin) == origin, self.draft.renamable.named_in(t, c) == origin);
+            |c: &ScopeColumn| (self.draft.renamable.named_in(t, c) == origin, Some(c.origin) == origin);
         let best = if self.resolver.reads_stored_text() { named.clone().map(rank).max() } else { None };
         for c in named.filter(|&c| best.is_none_or(|best| rank(c) == best)) {
             if found.is_some() {
