@@ -16,6 +16,7 @@ use meridian_catalog::{TableId, TriggerEvent};
 use meridian_datum::{Datum, Result};
 use parking_lot::Mutex;
 
+use crate::available::with_settings_of;
 use crate::context::Statement;
 use crate::dml::{Fired, Orphans};
 use crate::foreign_keys::{Cause, KeyEvent};
@@ -55,6 +56,8 @@ struct Queue {
     /// What the events hold.
     memory: Option<Reservation>,
     writes: Vec<Write>,
+    /// See [`Statement::first_batch`].
+    first_batch: Option<u32>,
 }
 
 /// All that a statement does to a table in one way, in whichever of its parts and cascades. To triggers it is one write, until
@@ -125,6 +128,11 @@ impl Events {
         self.0.lock().memory.get_or_insert_with(|| account.reservation()).grow(bytes)
     }
 
+    /// Returns the number that the first call has given.
+    pub(crate) fn first_batch(&self, number: u32) -> u32 {
+        *self.0.lock().first_batch.get_or_insert(number)
+    }
+
     /// Where the rows are kept that are written to a table.
     pub(crate) fn written(&self, table: TableId, event: TriggerEvent) -> Arc<Written> {
         self.0.lock().write((table, event)).rows.clone()
@@ -169,6 +177,7 @@ impl Events {
         queue.joinable.clear();
         if next.is_none() {
             queue.writes.clear();
+            queue.first_batch = None;
         }
         next
     }
@@ -187,7 +196,13 @@ impl Statement {
             match event {
                 Event::Key(event) if event.writes() => {
                     let owner = self.for_action(event.link.child());
-                    Box::pin(event.follow(&owner)).await?;
+                    let is_merged = self.turn.is_some() && self.trigger_depth == 0;
+                    let role = is_merged.then(|| event.link.child().owner.clone());
+                    let action = Box::pin(event.follow(&owner));
+                    match role {
+                        Some(role) => with_settings_of(self, &role, action).await?,
+                        None => action.await?,
+                    }
                 }
                 Event::Key(event) => event.follow(self).await?,
                 Event::Trigger(fired) => fired.follow(self).await?,

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use meridian_catalog::{
     Authority, CatalogSnapshot, ColumnId, Object, ObjectId, Privileges, RoleId, TableDesc, TriggerDesc,
-    ViewDesc, permission_denied,
+    TriggerEvent, ViewDesc, permission_denied,
 };
 use meridian_datum::{Datum, Result, SqlError, SqlState};
 use meridian_plan::needs::{Access, Need};
@@ -97,19 +97,6 @@ impl Author {
         self.privilege == privilege.0
     }
 
-    /// The author of a foreign key's action that this one's statement has caused.
-    pub(super) fn acting_on(&self, catalog: &CatalogSnapshot, table: &TableDesc) -> Author {
-        let user = Role::named(catalog, &table.owner, true);
-        Author {
-            user,
-            view_owner: None,
-            views: Vec::new(),
-            view_sums: Vec::new(),
-            is_replica: false,
-            ..self.clone()
-        }
-    }
-
     /// Records the present values of the settings that it lacks.
     fn add_settings<'a>(&mut self, stmt: &Statement, names: impl Iterator<Item = &'a str>) {
         for name in names {
@@ -183,6 +170,27 @@ impl WriteRecord {
     ) -> impl Iterator<Item = &'a Author> {
         let all = row.authors.iter().filter_map(|at| self.authors.get(*at as usize));
         all.filter(move |author| author.has_used(privilege))
+    }
+
+    /// The author at a position. Without one it is that of a foreign key's action on the table.
+    pub(super) fn author(
+        &self,
+        catalog: &CatalogSnapshot,
+        table: &TableDesc,
+        at: Option<u32>,
+    ) -> Option<Author> {
+        if let Some(at) = at {
+            return self.authors.get(at as usize).cloned();
+        }
+        let cause = self.authors.iter().max_by_key(|author| author.settings.len())?;
+        Some(Author {
+            user: Role::named(catalog, &table.owner, true),
+            view_owner: None,
+            views: Vec::new(),
+            view_sums: Vec::new(),
+            is_replica: false,
+            ..cause.clone()
+        })
     }
 
     /// `true` if only statements under `session_replication_role = replica` have used the privilege on the row.
@@ -269,7 +277,7 @@ pub(super) struct Authors {
     by_row: BTreeMap<(u32, Values), BTreeSet<u32>>,
     /// The names that `current_setting` was asked for.
     settings_read: BTreeSet<String>,
-    pub(super) triggers_have_written: bool,
+    triggers_have_written: bool,
 }
 
 /// The key that a row has in the transaction's snapshot, or else the one that it was inserted with.
@@ -298,13 +306,14 @@ fn settings_of_triggers(catalog: &CatalogSnapshot, table: &TableDesc) -> BTreeSe
 }
 
 impl Authors {
+    /// Returns the position of one of the statement's authors. They do not differ in what triggers depend on.
     pub(super) fn note(
         &mut self,
         stmt: &Statement,
         table: &TableDesc,
         layout: &Stamping,
         rows: Written<'_>,
-    ) -> Result<()> {
+    ) -> Result<Option<u32>> {
         self.triggers_have_written |= stmt.trigger_depth > 0;
         let (privilege, old, new) = match rows {
             Written::Inserted(rows) => (Privileges::INSERT, rows, rows),
@@ -320,16 +329,25 @@ impl Authors {
                 .or_default()
                 .extend(earlier.iter().chain(&authors));
         }
-        Ok(())
+        Ok(authors.first().copied())
     }
 
     pub(super) fn of_row(&self, table: &TableDesc, identity: &Values) -> Vec<u32> {
         self.by_row.get(&(table.id.0, identity.clone())).into_iter().flatten().copied().collect()
     }
 
-    /// `true` if the trigger was enabled for one of the transaction's statements.
-    pub(super) fn may_have_fired(&self, trigger: &TriggerDesc) -> bool {
-        self.all.iter().any(|author| trigger.enabled.holds_for(author.is_replica))
+    /// `true` if triggers have written rows, and the table has one for the event that was enabled for some statement.
+    pub(super) fn have_triggered(
+        &self,
+        catalog: &CatalogSnapshot,
+        table: &TableDesc,
+        event: TriggerEvent,
+    ) -> bool {
+        let may_have_fired = |trigger: &TriggerDesc| {
+            self.all.iter().any(|author| trigger.enabled.holds_for(author.is_replica))
+        };
+        self.triggers_have_written
+            && catalog.triggers(table).iter().any(|t| t.is_about(event) && may_have_fired(t))
     }
 
     /// `true` if a statement has updated the row, whatever the transaction has done to it afterwards.

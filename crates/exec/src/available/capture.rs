@@ -7,7 +7,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use meridian_available::{Stamp, WRITE_BYTES_MAX};
-use meridian_catalog::{StampsRecord, TableDesc, TriggerEvent};
+use meridian_catalog::{StampsRecord, TableDesc, TableId, TriggerEvent};
 use meridian_datum::{Datum, Result, SqlError, SqlState};
 use meridian_keys::{IndexId, IndexKey};
 use meridian_kv_api::{KvTxn, Locking};
@@ -18,11 +18,16 @@ use super::authors::Authors;
 use super::intent::Intent;
 use super::legend::{SHOWN_BYTES, describe_columns};
 use super::record::{RowRecord, TableRecord, Values, WriteRecord, stamps_in, types_sum, value_bytes};
+use super::rights::UsedRights;
 use super::stamping::{OPEN, Stamping};
+use super::steps::Batch;
 use super::sums::triggers_sum;
 use super::table::{read_rows, row_reader};
+use super::triggers::has_row_triggers;
 use crate::context::{Environment, Statement};
 use crate::dml::WRITE_ROWS;
+
+const EVENTS: [TriggerEvent; 3] = [TriggerEvent::Insert, TriggerEvent::Update, TriggerEvent::Delete];
 
 /// The payload of a write.
 #[derive(Clone, Debug)]
@@ -74,6 +79,8 @@ async fn compare(
         is_guarded: form == WriteForm::Guarded,
         ..WriteRecord::default()
     };
+    let batches = if write.is_guarded { batches_for_triggers(stmt, used) } else { Vec::new() };
+    let first_batch = |table: u32| batches.iter().position(|batch| batch.table == table);
     let (mut seen, mut bytes, mut room, mut legends) = (Stamp::default(), 0, SHOWN_BYTES, Vec::new());
     for (storage, keys) in rows_by_storage(keys) {
         let table = stmt.catalog.table_of_storage(storage);
@@ -96,7 +103,7 @@ async fn compare(
             }
         }
         let rows = differences.finish(stmt, &used.authors.lock())?;
-        if !rows.is_empty() {
+        if !rows.is_empty() || first_batch(table.id.0).is_some() {
             // A column that is being added may get its rule or its default later.
             let known = table.columns.iter().filter(|c| !c.hidden).map(|c| c.id.0 + 1).max();
             let (stamps, next_column) = (table.columns[layout.ordinal].id.0, known.unwrap_or_default());
@@ -121,10 +128,29 @@ async fn compare(
     if write.is_guarded {
         write.handed_over = used.handed_over.lock().iter().copied().collect();
     }
-    // The description has its own limit.
+    // The description and the batches have their own limits.
     check_size(write.encoded_len())?;
     write.tables.iter_mut().zip(legends).for_each(|(table, columns)| table.columns = columns);
-    Ok((!write.tables.is_empty()).then(|| WrittenRows { bytes: write.encode_to_vec().into(), seen }))
+    // The BEFORE triggers of DO UPDATE edit their row during the merge, and may read the tables that came earlier.
+    write.tables.sort_by_cached_key(|table| first_batch(table.id));
+    write.batches = batches;
+    let has_rows = write.tables.iter().any(|table| !table.rows.is_empty());
+    Ok(has_rows.then(|| WrittenRows { bytes: write.encode_to_vec().into(), seen }))
+}
+
+/// The transaction's batches, if one of their tables has row triggers.
+fn batches_for_triggers(stmt: &Statement, used: &UsedRights) -> Vec<Batch> {
+    let (steps, authors) = (used.steps.lock(), used.authors.lock());
+    let tables = steps.tables().into_iter().filter_map(|id| stmt.catalog.table(TableId(id)));
+    let tables: Vec<_> = tables.filter(|table| has_row_triggers(table)).collect();
+    let mut batches = if tables.is_empty() { Vec::new() } else { steps.recorded(stmt) };
+    for (table, event) in tables.into_iter().flat_map(|table| EVENTS.map(|event| (table, event))) {
+        let has_triggered = authors.have_triggered(&stmt.catalog, table, event);
+        for batch in batches.iter_mut().filter(|batch| batch.table == table.id.0 && batch.is(event)) {
+            batch.has_triggered = has_triggered;
+        }
+    }
+    batches
 }
 
 fn rows_by_storage(keys: Vec<Key>) -> BTreeMap<u64, Vec<Key>> {
@@ -247,13 +273,13 @@ impl Differences<'_> {
         if !self.moves.is_empty() {
             return Err(SqlError::internal("a row has moved from a key that the snapshot lacks"));
         }
-        let triggers = stmt.catalog.triggers(self.table);
-        let has = |event| triggers.iter().any(|t| authors.may_have_fired(t) && t.is_about(event));
-        for row in rows.iter_mut().filter(|_| authors.triggers_have_written) {
-            row.has_triggered = row.inserts && has(TriggerEvent::Insert)
-                || row.deletes && has(TriggerEvent::Delete)
-                || row.deletes && authors.have_updated(row) && has(TriggerEvent::Update)
-                || !row.inserts && !row.deletes && has(TriggerEvent::Update);
+        let [inserts, updates, deletes] =
+            EVENTS.map(|event| authors.have_triggered(&stmt.catalog, self.table, event));
+        for row in &mut rows {
+            row.has_triggered = row.inserts && inserts
+                || row.deletes && deletes
+                || row.deletes && authors.have_updated(row) && updates
+                || !row.inserts && !row.deletes && updates;
         }
         Ok(rows)
     }

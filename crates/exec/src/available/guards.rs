@@ -34,8 +34,8 @@ pub(super) enum Deed {
     Insertion,
     /// It updates or deletes the row. An insertion that meets one gets the policies of ON CONFLICT DO UPDATE.
     Change,
-    /// The same for a foreign key, whose actions pass only triggers.
-    Action,
+    /// It fires triggers, to which no condition applies.
+    Firing,
 }
 
 /// The planned guards of authors, by table.
@@ -47,7 +47,7 @@ pub(super) struct Guards {
 /// A table's guards for one author.
 pub(super) struct Guard {
     user: String,
-    session: Arc<dyn SessionView>,
+    pub(super) session: Arc<dyn SessionView>,
     /// The settings that have the author's values in `session`.
     known: Arc<BTreeSet<String>>,
     conditions: Vec<Conditions>,
@@ -168,7 +168,7 @@ fn plan_conditions(
         let policies = match deed {
             Deed::Insertion => plan_policies(&ctx, table, view_owner, PolicyCommand::Insert, author.reads)?,
             Deed::Change => plan_policies(&ctx, table, view_owner, change, author.reads || inserts)?,
-            Deed::Action => return Ok(Vec::new()),
+            Deed::Firing => return Ok(Vec::new()),
         };
         let name = format!("row-level security policy for table \"{}\"", table.name);
         let mut all = vec![conditions(name, SqlState::INSUFFICIENT_PRIVILEGE, policies)?];

@@ -15,13 +15,14 @@ use super::conflicts::{Conflict, of_rejected};
 use super::guards::{Guards, NewSession};
 use super::locked::{LockedKeys, TurnTxn};
 use super::record::{TableRecord, WriteRecord};
+use super::rehearsal::{Fates, Rehearsal};
 use super::rights::Right;
 use super::rows::{Findings, TableTurn};
 use super::table::TableMerger;
+use super::triggers::has_row_triggers;
 use super::turn::Turn;
 use crate::context::{Environment, Statement};
 use crate::dml::WRITE_ROWS;
-use crate::routine::SessionMark;
 use crate::{CancelHandle, Deferred, contained, sql_error};
 
 /// The time that a user's function has for one value. All later writes of the database wait for it.
@@ -144,8 +145,8 @@ impl Reconciler {
         Ok(())
     }
 
-    /// Applies a write behind a savepoint. Constraints and cascades apply. Triggers do not, because their effects are in
-    /// the write. An error that would come again rejects the write.
+    /// Applies a write behind a savepoint. Constraints and cascades apply. Triggers only judge it, because their effects
+    /// are in the write. An error that would come again rejects the write.
     ///
     /// # Errors
     /// An error that may pass. The write is undone, unless the store has failed.
@@ -161,7 +162,7 @@ impl Reconciler {
             let stmt = self.statement(txn.clone(), turn.clone());
             // One owner's function must not change the settings under which another's runs.
             let settings = stmt.session.mark_settings();
-            let merged = contained(self.merge(&stmt, rows, &turn, &settings)).await;
+            let merged = contained(self.merge(&stmt, rows, &turn)).await;
             stmt.session.restore_settings(&settings);
             let merged = match (txn.failure(), merged) {
                 (Some(failure), _) => Err(sql_error(failure)),
@@ -192,25 +193,27 @@ impl Reconciler {
         stmt
     }
 
-    async fn merge(
-        &mut self,
-        stmt: &Statement,
-        rows: &[u8],
-        turn: &Turn,
-        settings: &SessionMark,
-    ) -> Result<Vec<Conflict>> {
+    async fn merge(&mut self, stmt: &Statement, rows: &[u8], turn: &Turn) -> Result<Vec<Conflict>> {
         let (write, mut findings) = (&WriteRecord::of(rows)?, Findings::default());
-        for written in &write.tables {
-            let merger = &*self.table(written, turn.is_tentative)?;
+        let mergers = write.tables.iter().map(|written| self.table(written, turn.is_tentative));
+        let mergers: Vec<Arc<TableMerger>> = mergers.collect::<Result<_>>()?;
+        // An older write lacks the settings that triggers read.
+        let meets_triggers =
+            write.is_guarded && mergers.iter().any(|merger| has_row_triggers(merger.table()));
+        findings.fates = meets_triggers.then(Fates::default);
+        let guards = &self.guards;
+        for (written, merger) in write.tables.iter().zip(&mergers) {
             // The owner has chosen the checks, defaults and merge functions, so they get no rights but the owner's.
-            let (owner, guards) = (stmt.as_role(&merger.table().owner), &self.guards);
-            adopt_stored_settings(stmt, Some(&merger.table().owner));
-            TableTurn { stmt: &owner, merger, write, written, turn, guards, findings: &mut findings }
-                .apply()
-                .await?;
-            stmt.session.restore_settings(settings);
+            let (role, findings) = (&merger.table().owner, &mut findings);
+            let owner = stmt.as_role(role);
+            let mut table = TableTurn { stmt: &owner, merger, write, written, turn, guards, findings };
+            with_settings_of(stmt, role, table.apply()).await?;
         }
-        let Findings { mut conflicts, transfer, mut own_rows } = findings;
+        let Findings { mut conflicts, transfer, mut own_rows, fates } = findings;
+        if let Some(fates) = &fates {
+            let rehearsal = Rehearsal { stmt, write, mergers: &mergers, guards, turn, fates };
+            conflicts.extend(Box::pin(rehearsal.run()).await?);
+        }
         transfer.check()?;
         own_rows.handed_over.clone_from(&write.handed_over);
         turn.begin_cascades(write.is_guarded.then_some(own_rows));
@@ -265,6 +268,15 @@ fn adopt_stored_settings(stmt: &Statement, owner: Option<&str>) {
             let _unless_invalid = stmt.session.restore_setting(&name, Some(&value));
         }
     }
+}
+
+/// Runs the code of a table's owner under [its settings](adopt_stored_settings).
+pub(crate) async fn with_settings_of<T>(stmt: &Statement, owner: &str, work: impl Future<Output = T>) -> T {
+    let settings = stmt.session.mark_settings();
+    adopt_stored_settings(stmt, Some(owner));
+    let result = work.await;
+    stmt.session.restore_settings(&settings);
+    result
 }
 
 /// A schema change under way, a lack of time or memory, or a sequence out of reach. An error with a context comes from

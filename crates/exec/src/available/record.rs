@@ -13,6 +13,7 @@ use super::authors::Author;
 use super::intent::Upsert;
 use super::legend::ColumnRecord;
 use super::rights::Right;
+use super::steps::Batch;
 
 #[derive(Clone, PartialEq, Message)]
 pub(super) struct WriteRecord {
@@ -25,12 +26,16 @@ pub(super) struct WriteRecord {
     /// Needs `Gate::Available4`, like the fields from tag 7 on in the records below.
     #[prost(message, repeated, tag = "4")]
     pub(super) authors: Vec<Author>,
-    /// The write has the form [`Guarded`](super::WriteForm::Guarded). Only then has it the next field.
+    /// The write has the form [`Guarded`](super::WriteForm::Guarded). Only then has it the next fields.
     #[prost(bool, tag = "5")]
     pub(super) is_guarded: bool,
     /// The oids of the foreign keys under whose NO ACTION the transaction has left children to another parent.
     #[prost(uint32, repeated, tag = "6")]
     pub(super) handed_over: Vec<u32>,
+    /// Empty if no table has row triggers, or if they would be too large. Each of their tables has a record, perhaps
+    /// without rows.
+    #[prost(message, repeated, tag = "7")]
+    pub(super) batches: Vec<Batch>,
 }
 
 #[derive(Clone, PartialEq, Message)]

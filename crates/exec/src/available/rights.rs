@@ -13,6 +13,7 @@ use prost::Message;
 
 use super::authors::Authors;
 use super::stamping::Stamping;
+use super::steps::Steps;
 use crate::changes::Written;
 use crate::context::{Environment, Statement};
 
@@ -87,6 +88,7 @@ impl Right {
 pub(crate) struct UsedRights {
     rights: Mutex<BTreeSet<Right>>,
     pub(super) authors: Mutex<Authors>,
+    pub(super) steps: Mutex<Steps>,
     /// See [`WriteRecord::handed_over`](super::record::WriteRecord::handed_over).
     pub(super) handed_over: Mutex<BTreeSet<u32>>,
 }
@@ -123,7 +125,7 @@ fn usage_for(catalog: &CatalogSnapshot, object: ObjectId) -> Option<Right> {
 }
 
 impl UsedRights {
-    /// Notes the needs of a statement that writes, and the authors of its rows.
+    /// Notes the needs of a statement that writes, and the authors and the order of its rows.
     pub(crate) fn note(
         &self,
         stmt: &Statement,
@@ -135,7 +137,14 @@ impl UsedRights {
         if stmt.action_depth == 0 {
             stmt.note_needs(&stmt.planned.needs);
         }
-        self.authors.lock().note(stmt, table, layout, rows)
+        let author = self.authors.lock().note(stmt, table, layout, rows)?;
+        self.steps.lock().note(stmt, (table, layout), author, rows);
+        Ok(())
+    }
+
+    /// Notes that deferred triggers begin to run.
+    pub(crate) fn note_deferred_triggers(&self, stmt: &Statement) {
+        self.steps.lock().note_deferred_triggers(stmt);
     }
 
     /// Notes a setting that a policy, a view or a trigger may depend on.

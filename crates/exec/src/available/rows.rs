@@ -14,10 +14,10 @@ use super::guards::{Deed, Guard, Guards};
 use super::intent::Upsert;
 use super::legend::{Legend, row_json};
 use super::record::{RowRecord, TableRecord, Values, WriteRecord, stamps_in, stamps_of};
+use super::rehearsal::{Doubt, Fate, Fates};
 use super::sums::triggers_sum;
 use super::table::{Change, Current, Outcomes, TableMerger};
 use super::transfer::{Transfer, directions};
-use super::triggers::RowChange;
 use super::turn::Turn;
 use crate::context::Statement;
 use crate::dml::{TableRow, duplicate_key};
@@ -31,6 +31,8 @@ pub(super) struct Findings {
     pub(super) conflicts: Vec<Conflict>,
     pub(super) transfer: Transfer,
     pub(super) own_rows: OwnRows,
+    /// `None` if no trigger can judge the write.
+    pub(super) fates: Option<Fates>,
 }
 
 /// One write's rows of one table, at its turn.
@@ -98,30 +100,26 @@ impl<'a> TableTurn<'a> {
             if self.write.is_plain() && stamps.born == seen.born {
                 guards.retain(|guard| guard.reads(|at| self.is_unseen(at, &seen, &stamps)));
             }
-            guards.extend(self.guard_of_action(row, privilege)?);
         }
         for guard in &guards {
             guard.check_current(stmt, &current).await?;
         }
         let is_replicated = self.write.is_replicated(row, privilege);
+        let doubt = self.doubt(row, has_changed, has_new_guards);
         if step == Step::Change {
             let new = self.update(row, &seen, Current { row: current.clone(), stamps }).await?;
+            self.check_merged(&guards, &new).await?;
             let assigned = self.ordinals(&[&row.new, &row.moves_to]);
-            let change = RowChange { old: Some(&current), new: Some(&new), assigned: &assigned };
-            match has_new_guards {
-                true => Box::pin(self.check_anew(row, &guards, change)).await?,
-                false => self.check(&guards, change).await?,
-            }
+            self.note_fate(row, privilege, || Fate {
+                assigned,
+                ..Fate::new(Some(&current), Some(&new), doubt)
+            })?;
             self.findings.own_rows.note(table, &new, &[&row.new, &row.moves_to], false);
             out.of(is_replicated).old.push(current);
             out.of(is_replicated).new.push(new);
             return Ok(true);
         }
-        let change = RowChange { old: Some(&current), new: None, assigned: &[] };
-        match has_new_guards {
-            true => Box::pin(self.check_anew(row, &guards, change)).await?,
-            false => self.check(&guards, change).await?,
-        }
+        self.note_fate(row, privilege, || Fate::new(Some(&current), None, doubt))?;
         if has_news {
             self.findings.conflicts.push(Conflict::new(DELETED, table, &row.key, row_json(table, &current)));
         }
@@ -211,11 +209,12 @@ impl<'a> TableTurn<'a> {
     /// Adds the row of an insertion that meets none.
     async fn add(&mut self, row: &RowRecord, new: TableRow, out: &mut Outcomes) -> Result<()> {
         let table = self.merger.table();
-        if self.has_new_guards(row, Privileges::INSERT)? {
-            let guards = self.guards(row, Privileges::INSERT, Deed::Insertion)?;
-            Box::pin(self.check_anew(row, &guards, RowChange { old: None, new: Some(&new), assigned: &[] }))
-                .await?;
+        let has_new_guards = self.has_new_guards(row, Privileges::INSERT)?;
+        if has_new_guards {
+            self.check_merged(&self.guards(row, Privileges::INSERT, Deed::Insertion)?, &new).await?;
         }
+        let doubt = self.doubt(row, false, has_new_guards);
+        self.note_fate(row, Privileges::INSERT, || Fate::new(None, Some(&new), doubt))?;
         self.count(row, &Values::new(), &row.new)?;
         self.findings.own_rows.note(table, &new, &[&row.key, &row.new], false);
         // A later update in the same write may have set the keys.
@@ -262,44 +261,33 @@ impl<'a> TableTurn<'a> {
         Ok(())
     }
 
-    /// Checks a change against the guards of its authors. Their triggers have seen it at the origin, on another row.
-    async fn check(&self, guards: &[Arc<Guard>], change: RowChange<'_>) -> Result<()> {
+    async fn check_merged(&self, guards: &[Arc<Guard>], new: &[Datum]) -> Result<()> {
         for guard in guards {
-            if let Some(new) = change.new {
-                guard.check_merged(self.stmt, new).await?;
-            }
-            // An older write lacks the settings that triggers read.
-            if self.write.is_guarded {
-                Box::pin(guard.ask_triggers_again(self.stmt, self.merger.table(), change)).await?;
-            }
+            guard.check_merged(self.stmt, new).await?;
         }
         Ok(())
     }
 
-    /// Like [`Self::check`], for guards that are newer than the write. It may lack the effects of their triggers.
-    async fn check_anew(
+    /// The reason for which triggers must judge a change again, if there is one.
+    fn doubt(&self, row: &RowRecord, has_changed: bool, has_new_guards: bool) -> Option<Doubt> {
+        match has_new_guards {
+            true => Some(Doubt::NewGuards(Box::new(self.conflict(MERGED, row)))),
+            false => has_changed.then_some(Doubt::Changed),
+        }
+    }
+
+    /// Keeps the change of a row for the rehearsal, if there may be one.
+    fn note_fate(
         &mut self,
         row: &RowRecord,
-        guards: &[Arc<Guard>],
-        change: RowChange<'_>,
+        privilege: Privileges,
+        fate: impl FnOnce() -> Fate,
     ) -> Result<()> {
-        let (stmt, table, mut has_effects) = (self.stmt, self.merger.table(), false);
-        for guard in guards {
-            if let Some(new) = change.new {
-                guard.check_merged(stmt, new).await?;
-            }
-            if row.has_triggered {
-                has_effects |= guard.ask_triggers_again(stmt, table, change).await?;
-            } else if guard.ask_triggers(stmt, table, change, None).await?.has_effects {
-                let message =
-                    format!("the write lacks the effects of a newer trigger of table \"{}\"", table.name);
-                return Err(SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message));
-            }
-        }
-        // The effects of the older triggers stand in for those of the present ones.
-        if has_effects {
-            self.list(MERGED, row);
-        }
+        let Some(fates) = &mut self.findings.fates else { return Ok(()) };
+        let has_used = |at: &u32| self.write.authors.get(*at as usize).is_some_and(|a| a.has_used(privilege));
+        let author = row.authors.iter().copied().rfind(has_used);
+        let (table, key) = (self.written.id, self.merger.key(&row.key)?);
+        fates.insert((table, key, privilege == Privileges::INSERT), Fate { author, ..fate() });
         Ok(())
     }
 
@@ -320,21 +308,6 @@ impl<'a> TableTurn<'a> {
         authors.filter_map(|author| self.guards.of(self.stmt, table, author, deed).transpose()).collect()
     }
 
-    /// The guard for a row that a foreign key's action has changed at the origin.
-    fn guard_of_action(&self, row: &RowRecord, privilege: Privileges) -> Result<Option<Arc<Guard>>> {
-        let (catalog, table) = (&*self.stmt.catalog, self.merger.table());
-        if !self.write.is_guarded
-            || table.notes.triggers.is_empty()
-            || !self.write.authors_of(catalog, table, row, privilege).is_empty()
-        {
-            return Ok(None);
-        }
-        let Some(cause) = self.write.authors.iter().max_by_key(|author| author.settings.len()) else {
-            return Ok(None);
-        };
-        self.guards.of(self.stmt, table, cause.acting_on(catalog, table), Deed::Action)
-    }
-
     /// The ordinals of the columns that have one of these values.
     fn ordinals(&self, values: &[&Values]) -> Vec<usize> {
         let columns = &self.merger.table().columns;
@@ -342,12 +315,11 @@ impl<'a> TableTurn<'a> {
     }
 
     fn list(&mut self, kind: &str, row: &RowRecord) {
+        self.findings.conflicts.push(self.conflict(kind, row));
+    }
+
+    fn conflict(&self, kind: &str, row: &RowRecord) -> Conflict {
         let table = self.merger.table();
-        self.findings.conflicts.push(Conflict::new(
-            kind,
-            table,
-            &row.key,
-            Legend::of_table(table).change_json(row),
-        ));
+        Conflict::new(kind, table, &row.key, Legend::of_table(table).change_json(row))
     }
 }

@@ -158,7 +158,7 @@ impl Outcomes {
 }
 
 /// The ordinals of the columns in which some new row differs from its old one.
-fn differing(table: &TableDesc, old: &[TableRow], new: &[TableRow]) -> Vec<usize> {
+pub(super) fn differing(table: &TableDesc, old: &[TableRow], new: &[TableRow]) -> Vec<usize> {
     let differs = |at: &usize| old.iter().zip(new).any(|(old, new)| !same_value(&old[*at], &new[*at]));
     (0..table.columns.len()).filter(differs).collect()
 }
@@ -317,6 +317,16 @@ impl TableMerger {
             dml::insert_new(target, &out.added).await?;
         }
         Ok(())
+    }
+
+    /// Like [`Self::write`], for a rehearsal: only unique keys are checked.
+    pub(super) async fn put(&self, stmt: &Statement, out: &Outcome) -> Result<()> {
+        let target = Target::with_all(stmt.ctx(), &self.plan, self.writer.clone(), None);
+        dml::remove(&target, &out.removed).await?;
+        if !out.new.is_empty() {
+            dml::write(&target, &out.old, &out.new, &differing(self.table(), &out.old, &out.new)).await?;
+        }
+        dml::insert_new(&target, &out.added).await
     }
 
     /// The row of an insertion. Columns from `next_column` on are newer than the write, and get their defaults.

@@ -1,17 +1,17 @@
-//! Asks row triggers about a change that they have not seen at the write's origin.
+//! Calls a table's row triggers at a turn, as the author of a change.
 //!
-//! The write has their effects already, so they run behind a savepoint, and all that they write is undone.
+//! The write has their effects already, so all that they write is [undone].
 
 use std::slice::from_ref;
+use std::sync::Arc;
 
 use meridian_catalog::{TableDesc, TableRef, TriggerEvent};
 use meridian_datum::{Result, SqlError, SqlState};
 
-use super::guards::{Guard, Watched};
+use super::guards::{Guard, Inputs, Watched};
 use super::reconcile::bounded;
 use crate::context::{Environment, Statement};
 use crate::dml::{TableRow, Triggers};
-use crate::table::TableWriter;
 use crate::{Deferred, sql_error};
 
 /// One row's change. An insertion has no old row, and a deletion no new one.
@@ -24,7 +24,7 @@ pub(super) struct RowChange<'a> {
 }
 
 impl RowChange<'_> {
-    fn event(self) -> TriggerEvent {
+    pub(super) fn event(self) -> TriggerEvent {
         match (self.old, self.new) {
             (None, _) => TriggerEvent::Insert,
             (_, None) => TriggerEvent::Delete,
@@ -33,95 +33,99 @@ impl RowChange<'_> {
     }
 }
 
-/// The answer of triggers that have accepted a change.
-#[derive(Default)]
-pub(super) struct Accepted {
-    /// The row to store; `None` if the table has no triggers.
-    pub(super) row: Option<TableRow>,
-    /// They have run a statement that writes.
-    pub(super) has_written: bool,
-    /// Such a statement has changed a row.
-    pub(super) has_effects: bool,
+/// `true` if the table has a row trigger, enabled or not.
+pub(super) fn has_row_triggers(table: &TableDesc) -> bool {
+    table.notes.triggers.iter().any(|trigger| trigger.is_of_rows)
 }
 
 /// `true` if the table has a row trigger for the event, enabled or not.
-pub(super) fn has_row_triggers(table: &TableDesc, event: TriggerEvent) -> bool {
+pub(super) fn has_row_triggers_for(table: &TableDesc, event: TriggerEvent) -> bool {
     table.notes.triggers.iter().any(|trigger| trigger.is_of_rows && trigger.is_about(event))
 }
 
+/// Does some work behind a savepoint, and undoes its writes and its changes of the guards' settings.
+pub(super) async fn undone<'g, T>(
+    stmt: &Statement,
+    guards: impl IntoIterator<Item = &'g Guard>,
+    work: impl Future<Output = Result<T>>,
+) -> Result<T> {
+    let settings: Vec<_> = guards.into_iter().map(|guard| (guard, guard.session.mark_settings())).collect();
+    let savepoint = stmt.txn.savepoint();
+    let result = work.await;
+    for (guard, mark) in settings.iter().rev() {
+        guard.session.restore_settings(mark);
+    }
+    stmt.txn.rollback_to(savepoint).await.map_err(sql_error)?;
+    stmt.txn.release(savepoint);
+    result
+}
+
+/// The statement in which the triggers of one row run.
+///
+/// Its calls fail with a trigger's own error, and with 42501 if one reads a setting that the write lacks.
+pub(super) struct Caller {
+    stmt: Box<Statement>,
+    table: TableRef,
+    triggers: Triggers,
+    inputs: Arc<Inputs>,
+}
+
 impl Guard {
-    /// Runs the table's row triggers as the author, and undoes their writes. The changes that BEFORE triggers make to
-    /// the row count only with an `editor`, which completes that row.
-    ///
-    /// # Errors
-    /// A trigger's own error, 55000 if it skips the row, and 42501 if it reads a setting that the write lacks.
-    pub(super) async fn ask_triggers(
-        &self,
-        stmt: &Statement,
-        table: &TableRef,
-        change: RowChange<'_>,
-        editor: Option<&TableWriter>,
-    ) -> Result<Accepted> {
-        if !has_row_triggers(table, change.event()) {
-            return Ok(Accepted::default());
+    /// `None` if the event fires no row trigger for this author.
+    pub(super) fn caller(&self, stmt: &Statement, table: &TableRef, event: TriggerEvent) -> Option<Caller> {
+        if !has_row_triggers_for(table, event) {
+            return None;
         }
         let mut env = Environment { deferred: Deferred::default(), ..self.environment(stmt) };
         let inputs = self.observe(&mut env, Watched::Settings);
         let mut own = Box::new(Statement::new(stmt.planned.clone(), env).as_role(self.user()));
         // A statement with a turn finds no triggers, so those of other tables do not fire.
-        let Some(triggers) = Triggers::of(&own, table) else { return Ok(Accepted::default()) };
+        let triggers = Triggers::of(&own, table)?;
         own.turn.clone_from(&stmt.turn);
-        let (savepoint, settings) = (stmt.txn.savepoint(), own.session.mark_settings());
-        let row = bounded(stmt, Box::pin(fire(&own, table, &triggers, change, editor))).await;
-        own.session.restore_settings(&settings);
-        stmt.txn.rollback_to(savepoint).await.map_err(sql_error)?;
-        stmt.txn.release(savepoint);
-        inputs.check(&format!("a trigger of table \"{}\"", table.name))?;
-        let (has_written, has_effects) =
-            own.deferred.footprint(|footprint| (footprint.may_hold_locks, footprint.has_new_writes));
-        Ok(Accepted { row: Some(row?), has_written, has_effects })
-    }
-
-    /// Like [`Guard::ask_triggers`], for a change whose triggers have run at the origin. They go on behind a statement
-    /// that collides with its first run, since a guard may follow. Returns `true` if they have effects.
-    pub(super) async fn ask_triggers_again(
-        &self,
-        stmt: &Statement,
-        table: &TableRef,
-        change: RowChange<'_>,
-    ) -> Result<bool> {
-        let turn = stmt.turn.as_ref().expect("triggers are asked at a turn");
-        turn.begin_repetition();
-        let asked = self.ask_triggers(stmt, table, change, None).await;
-        let has_collided = turn.end_repetition();
-        Ok(asked?.has_effects || has_collided)
+        Some(Caller { stmt: own, table: table.clone(), triggers, inputs })
     }
 }
 
-async fn fire(
-    stmt: &Statement,
-    table: &TableDesc,
-    triggers: &Triggers,
-    change: RowChange<'_>,
-    editor: Option<&TableWriter>,
-) -> Result<TableRow> {
-    let (event, RowChange { old, new, assigned }) = (change.event(), change);
-    let Some(mut row) = triggers.before(stmt, event, old, new.cloned(), assigned).await? else {
-        let message = format!("a trigger of table \"{}\" skips the row that the write meets", table.name);
-        return Err(SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message));
-    };
-    // AFTER triggers judge the row that will be stored, with its generated columns.
-    match (editor, new) {
-        (Some(writer), _) => writer.complete(&mut row)?,
-        (None, Some(new)) => row.clone_from(new),
-        (None, None) => {}
+impl Caller {
+    /// Calls the BEFORE triggers, and returns their row. 55000 if one skips it.
+    pub(super) async fn before(&self, change: RowChange<'_>) -> Result<TableRow> {
+        let RowChange { old, new, assigned } = change;
+        let calls = self.triggers.before(&self.stmt, change.event(), old, new.cloned(), assigned);
+        self.run(Box::pin(calls)).await?.ok_or_else(|| {
+            let message =
+                format!("a trigger of table \"{}\" skips the row that the write meets", self.table.name);
+            SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message)
+        })
     }
-    let (old, new) = (old.map(from_ref).unwrap_or_default(), new.map(|_| from_ref(&row)).unwrap_or_default());
-    triggers.after(stmt, event, old, new, assigned).await?;
-    let excuse = |error: SqlError| {
-        if stmt.turn.as_ref().is_some_and(|turn| turn.excuses(&error)) { Ok(()) } else { Err(error) }
-    };
-    stmt.settle().await.or_else(excuse)?;
-    stmt.look_at_deferred(true).await.or_else(excuse)?;
-    Ok(row)
+
+    /// Calls the AFTER triggers that are not deferred.
+    pub(super) async fn after(&self, change: RowChange<'_>) -> Result<()> {
+        let [old, new] = [change.old, change.new].map(|row| row.map(from_ref).unwrap_or_default());
+        self.run(Box::pin(async {
+            self.triggers.after(&self.stmt, change.event(), old, new, change.assigned).await?;
+            self.stmt.settle().await
+        }))
+        .await
+    }
+
+    /// `true` if [`Self::after`] has deferred a trigger.
+    pub(super) fn has_deferred(&self) -> bool {
+        self.stmt.deferred.has_calls(self.table.id)
+    }
+
+    /// Calls the deferred triggers.
+    pub(super) async fn deferred(&self) -> Result<()> {
+        self.run(Box::pin(self.stmt.call_deferred(true))).await
+    }
+
+    /// Whether the triggers have run a statement that writes, and whether such a statement has changed a row.
+    pub(super) fn writes(&self) -> (bool, bool) {
+        self.stmt.deferred.footprint(|footprint| (footprint.may_hold_locks, footprint.has_new_writes))
+    }
+
+    async fn run<T>(&self, calls: impl Future<Output = Result<T>>) -> Result<T> {
+        let result = bounded(&self.stmt, calls).await;
+        self.inputs.check(&format!("a trigger of table \"{}\"", self.table.name))?;
+        result
+    }
 }

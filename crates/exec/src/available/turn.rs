@@ -28,20 +28,12 @@ pub struct Turn {
     cascaded: Mutex<Option<(Vec<Conflict>, usize)>>,
     /// Set when the actions of a guarded write begin.
     own_rows: OnceLock<OwnRows>,
-    /// `Some` while triggers run a second time: whether one of their statements has collided with its first run.
-    repetition: Mutex<Option<bool>>,
 }
 
 impl Turn {
     /// A turn in the committed order.
     pub fn committed(stamp: Stamp) -> Turn {
-        Turn {
-            stamp,
-            is_tentative: false,
-            cascaded: Mutex::default(),
-            repetition: Mutex::default(),
-            own_rows: OnceLock::new(),
-        }
+        Turn { stamp, is_tentative: false, cascaded: Mutex::default(), own_rows: OnceLock::new() }
     }
 
     /// A turn in a copy's order.
@@ -55,35 +47,6 @@ impl Turn {
             assert!(self.own_rows.set(own_rows).is_ok(), "a turn is taken once");
         }
         *self.cascaded.lock() = (!self.is_tentative).then(Default::default);
-    }
-
-    pub(super) fn begin_repetition(&self) {
-        *self.repetition.lock() = Some(false);
-    }
-
-    /// Returns `true` if a statement has collided.
-    pub(super) fn end_repetition(&self) -> bool {
-        self.repetition.lock().take() == Some(true)
-    }
-
-    /// `true` while triggers run that have run at the write's origin too.
-    pub(crate) fn repeats_triggers(&self) -> bool {
-        self.repetition.lock().is_some()
-    }
-
-    /// Notes a collision, and returns `true`, if repeated triggers have broken a constraint. Their second writes may
-    /// collide with their first ones, which meet all constraints at this turn anyway.
-    pub(crate) fn excuses(&self, error: &SqlError) -> bool {
-        // A RAISE can name a table and a state as a constraint does.
-        let innermost = error.context.as_deref().and_then(|context| context.lines().next());
-        let is_raised = innermost.is_some_and(|line| line.ends_with(" at RAISE"));
-        let mut repetition = self.repetition.lock();
-        let is_excused =
-            repetition.is_some() && error.state.class() == "23" && error.table.is_some() && !is_raised;
-        if is_excused {
-            *repetition = Some(true);
-        }
-        is_excused
     }
 
     pub(crate) fn own_rows(&self) -> Option<&OwnRows> {

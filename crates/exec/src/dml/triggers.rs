@@ -244,6 +244,9 @@ impl Triggers {
         mut new: Option<TableRow>,
         changed: &[usize],
     ) -> Result<Option<TableRow>> {
+        if stmt.deferred.is_tentative() {
+            stmt.first_batch();
+        }
         // Generated columns are computed after the triggers, which find NULL there.
         new = new.map(|new| self.without_generated(new));
         for trigger in self.meant(TriggerTime::Before, true, event) {

@@ -45,6 +45,8 @@ struct Shared {
 struct Log {
     now: LogState,
     tracker: Tracker,
+    /// The number of batches of rows that an available transaction has written and not undone.
+    batches: u32,
     before_statement: BeforeStatement,
 }
 
@@ -54,6 +56,7 @@ struct Log {
 struct BeforeStatement {
     log: LogState,
     moves: Step,
+    batches: u32,
     calls: usize,
     /// The number of portions and their bytes, for each constraint.
     suspects: Vec<(usize, usize)>,
@@ -83,7 +86,7 @@ impl Default for Deferred {
 
 /// How it was at a savepoint.
 #[derive(Clone, Debug)]
-pub struct DeferredMark(Arc<State>, LogState, Step);
+pub struct DeferredMark(Arc<State>, LogState, Step, u32);
 
 #[derive(Clone, Debug, Default)]
 struct State {
@@ -125,6 +128,7 @@ crate::declare_parts!(Shared {
 crate::declare_parts!(Log {
     now: (Restored, Unobservable),
     tracker: (Restored, Unobservable),
+    batches: (Restored, Unobservable),
     before_statement: (Unobservable, Unobservable),
 });
 
@@ -178,6 +182,15 @@ impl Deferred {
     /// `None` in a strict transaction.
     pub(crate) fn used_rights(&self) -> Option<&UsedRights> {
         self.0.rights.get().map(Box::as_ref)
+    }
+
+    /// The number of batches of rows that an available transaction has written and not undone.
+    pub(crate) fn batches(&self) -> u32 {
+        self.0.log.lock().batches
+    }
+
+    pub(crate) fn set_batches(&self, batches: u32) {
+        self.0.log.lock().batches = batches;
     }
 
     /// Whether a constraint is not looked at now.
@@ -401,6 +414,7 @@ impl Deferred {
         log.before_statement = BeforeStatement {
             log: log.now.clone(),
             moves: log.tracker.moves.mark(),
+            batches: log.batches,
             calls: state.calls.len(),
             suspects: state.suspects.iter().map(|(_, portions, bytes)| (portions.len(), *bytes)).collect(),
             notifications: state.notifications.clone(),
@@ -414,7 +428,7 @@ impl Deferred {
     /// Drops all that the running statement has deferred, because it runs again within its transaction.
     pub fn undo_statement(&self) {
         let mut state = self.0.state.lock();
-        let Log { now, tracker, before_statement: before } = &mut *self.0.log.lock();
+        let Log { now, tracker, batches, before_statement: before } = &mut *self.0.log.lock();
         let State {
             calls,
             call_bytes,
@@ -450,6 +464,7 @@ impl Deferred {
         }
         now.clone_from(&before.log);
         tracker.moves.roll_back_to(before.moves);
+        *batches = before.batches;
     }
 
     /// Notes objects that the plan of the client's statement may not name.
@@ -541,7 +556,7 @@ impl Deferred {
     pub fn mark(&self) -> DeferredMark {
         let state = self.0.state.lock().clone();
         let log = self.0.log.lock();
-        DeferredMark(state, log.now.clone(), log.tracker.moves.mark())
+        DeferredMark(state, log.now.clone(), log.tracker.moves.mark(), log.batches)
     }
 
     /// `false` if so much is deferred that the copy at the first change after a [`Deferred::mark`] would be costly.
@@ -566,6 +581,7 @@ impl Deferred {
         let mut log = self.0.log.lock();
         log.now.clone_from(&mark.1);
         log.tracker.moves.roll_back_to(mark.2);
+        log.batches = mark.3;
     }
 
     /// Like [`Deferred::restore`], for a user's savepoint: cursors and open large objects keep their places.
@@ -590,15 +606,27 @@ impl Statement {
         Box::pin(self.run_deferred(is_end))
     }
 
-    async fn run_deferred(&self, is_end: bool) -> Result<()> {
+    /// The first part of [`Self::look_at_deferred`]: calls the triggers.
+    pub(crate) async fn call_deferred(&self, is_end: bool) -> Result<()> {
+        let mut has_begun = false;
         // They may write, and defer more.
         while let Some(fired) = self.deferred.next_call(is_end) {
             if fired.is_dropped(self) {
                 continue;
             }
+            if let Some(used) =
+                self.deferred.used_rights().filter(|_| !std::mem::replace(&mut has_begun, true))
+            {
+                used.note_deferred_triggers(self);
+            }
             fired.follow(self).await?;
             self.settle().await?;
         }
+        Ok(())
+    }
+
+    async fn run_deferred(&self, is_end: bool) -> Result<()> {
+        self.call_deferred(is_end).await?;
         self.look_at_suspects(is_end, 0).await?;
         let state = self.deferred.mark().0;
         for (of, keys) in &state.keys {

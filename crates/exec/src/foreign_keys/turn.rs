@@ -84,7 +84,9 @@ pub(super) fn select_followers(
         }
     }
     let mut triggers = child.notes.triggers.iter().filter(|t| t.is_of_rows && t.enabled.holds_for(false));
-    if found.iter().any(|rows| !rows.is_empty()) && triggers.any(|trigger| trigger.is_about(event)) {
+    // The writes of a trigger are only rehearsed.
+    let writes_rows = stmt.trigger_depth == 0 && found.iter().any(|rows| !rows.is_empty());
+    if writes_rows && triggers.any(|trigger| trigger.is_about(event)) {
         let message = format!(
             "the action of \"{}\" reaches a row that the write has not seen, and table \"{}\" has triggers",
             link.key().name,

@@ -19,7 +19,6 @@ use super::plans::{Form, Usage, present_profile};
 use super::sql::Rows;
 use super::variables::{Fields, Frame, Place, RowValue, Slot};
 use super::{Host, Wanted, is_void, shown};
-use crate::available::Turn;
 use crate::memory::Reservation;
 use crate::run_context::{PlanInputs, RunProfile};
 
@@ -553,19 +552,6 @@ impl<'h, 'b> Run<'h, 'b> {
         Ok(Flow::Next)
     }
 
-    /// Runs a trigger's statement again at a write's turn. `None` if it collides with its run at the origin.
-    async fn repeat(&mut self, source: &Source, wanted: Wanted, turn: &Turn) -> Result<Option<Rows>> {
-        self.host.mark().await?;
-        match self.source(source, wanted).await {
-            Ok(rows) => self.host.keep().await.map(|()| Some(rows)),
-            Err(error) => {
-                self.host.undo().await?;
-                (self.is_error_placed, self.is_stale) = (false, true);
-                if turn.excuses(&error) { Ok(None) } else { Err(error) }
-            }
-        }
-    }
-
     async fn sql(&mut self, source: &Source, is_perform: bool, into: Option<&Into>) -> Result<()> {
         let is_dynamic = matches!(source, Source::Computed { .. });
         self.refresh();
@@ -582,16 +568,7 @@ impl<'h, 'b> Run<'h, 'b> {
             self.check_outputs(sql)?;
         }
         let catalog = self.catalog_of_rows();
-        let rows = match self.host.statement().turn.clone().filter(|turn| turn.repeats_triggers()) {
-            None => self.source(source, wanted).await?,
-            Some(turn) => {
-                let Some(rows) = Box::pin(self.repeat(source, wanted, &turn)).await? else {
-                    self.row_count = 1;
-                    return self.set_found(true);
-                };
-                rows
-            }
-        };
+        let rows = self.source(source, wanted).await?;
         self.follow_row_types(catalog);
         self.row_count = rows.affected.max(rows.rows.len() as u64);
         let sets_found = !is_dynamic && (is_perform || !rows.are_of_utility());

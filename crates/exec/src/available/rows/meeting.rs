@@ -10,8 +10,9 @@ use crate::available::conflicts::{MERGED, SKIPPED};
 use crate::available::guards::{Deed, Guard};
 use crate::available::intent::{Assignments, Upsert};
 use crate::available::record::{RowRecord, Values, stamps_in, value_bytes};
+use crate::available::rehearsal::{Doubt, Fate};
 use crate::available::table::{Change, Current, Outcomes};
-use crate::available::triggers::{RowChange, has_row_triggers};
+use crate::available::triggers::{RowChange, undone};
 use crate::dml::{TableRow, duplicate_key};
 
 impl TableTurn<'_> {
@@ -34,19 +35,12 @@ impl TableTurn<'_> {
             guard.check_current(self.stmt, &current).await?;
         }
         let new = self.meet(row, &[(&Values::new(), &row.new)], &current).await?;
-        let assigned = self.ordinals(&[&row.new]);
-        let change = RowChange { old: Some(&current), new: Some(&new), assigned: &assigned };
-        if row.has_triggered || !self.write.is_guarded {
-            self.check(&guards, change).await?;
-        } else {
-            for guard in &guards {
-                guard.check_merged(self.stmt, &new).await?;
-                // The write lacks the effects that the triggers have for an update.
-                if Box::pin(guard.ask_triggers(self.stmt, table, change, None)).await?.has_written {
-                    return Err(self.duplicate(&current));
-                }
-            }
-        }
+        self.check_merged(&guards, &new).await?;
+        let (assigned, doubt) = (self.ordinals(&[&row.new]), Doubt::of_meeting(row));
+        self.note_fate(row, Privileges::INSERT, || Fate {
+            assigned,
+            ..Fate::new(Some(&current), Some(&new), Some(doubt))
+        })?;
         self.findings.own_rows.note(table, &new, &[&row.new], true);
         self.replace(row, current, new, out);
         if row.has_triggered {
@@ -76,6 +70,7 @@ impl TableTurn<'_> {
             guard.check_current(self.stmt, &current).await?;
         }
         let [mut set, later] = upsert.changes(&row.new);
+        let (assigned, mut proposed) = (self.ordinals(&[&set.new, &later.new]), None);
         if !self.write.is_guarded {
             let edits = |t: &TriggerDesc| {
                 t.time == TriggerTime::Before
@@ -87,15 +82,17 @@ impl TableTurn<'_> {
                 return Err(self.duplicate(&current));
             }
         } else if let Some(guard) = of_set.last() {
-            Box::pin(self.pass_triggers(row, guard, &current, &mut set)).await?;
+            proposed = Box::pin(self.edit(row, guard, &current, &mut set)).await?;
         }
         let new = self.meet(row, &[(&set.old, &set.new), (&later.old, &later.new)], &current).await?;
-        for guard in &of_set {
-            guard.check_merged(self.stmt, &new).await?;
+        self.check_merged(&of_set, &new).await?;
+        self.check_merged(&of_later, &new).await?;
+        if upsert.updates || !later.new.is_empty() {
+            let doubt = if upsert.updates { Doubt::of_meeting(row) } else { Doubt::Changed };
+            let proposed = proposed.filter(|_| later.new.is_empty());
+            let fate = || Fate { assigned, proposed, ..Fate::new(Some(&current), Some(&new), Some(doubt)) };
+            self.note_fate(row, Privileges::INSERT, fate)?;
         }
-        let assigned = self.ordinals(&[&later.new]);
-        self.check(&of_later, RowChange { old: Some(&current), new: Some(&new), assigned: &assigned })
-            .await?;
         let has_met = !set.new.is_empty() || !later.new.is_empty();
         self.findings.own_rows.note(self.merger.table(), &new, &[&set.new, &later.new], has_met);
         self.replace(row, current, new, out);
@@ -105,29 +102,27 @@ impl TableTurn<'_> {
         Ok(())
     }
 
-    /// Shows the values of SET to the triggers for UPDATE, which have not run at the origin, and takes their changes.
-    async fn pass_triggers(
+    /// Shows the values of SET to the BEFORE triggers for UPDATE, which have not run at the origin, and takes their
+    /// changes. Returns the row that they were shown.
+    async fn edit(
         &self,
         row: &RowRecord,
         guard: &Guard,
         current: &TableRow,
         set: &mut Assignments,
-    ) -> Result<()> {
+    ) -> Result<Option<TableRow>> {
         let (merger, table) = (self.merger, self.merger.table());
-        if !has_row_triggers(table, TriggerEvent::Update) {
-            return Ok(());
-        }
+        let Some(caller) = guard.caller(self.stmt, table, TriggerEvent::Update) else { return Ok(None) };
         // Without stamps in the row, no value of SET loses.
         let mut proposed = Current { row: current.clone(), stamps: RowStamps::default() };
         let change = Change { key: &row.key, old: &set.old, new: &set.new, seen: &RowStamps::default() };
         merger.merge(self.stmt, change, &mut proposed, self.turn, &mut Vec::new()).await?;
         let (proposed, assigned) = (merger.finish(proposed, self.turn)?, self.ordinals(&[&set.new]));
         let change = RowChange { old: Some(current), new: Some(&proposed), assigned: &assigned };
-        let accepted = guard.ask_triggers(self.stmt, table, change, Some(&*merger.writer)).await?;
-        let Some(edited) = accepted.row else { return Ok(()) };
+        let mut edited = undone(self.stmt, [guard], caller.before(change)).await?;
+        merger.writer.complete(&mut edited)?;
         let is_edited = |at: usize| !same_value(&edited[at], &proposed[at]);
-        // The effects of the insertion's triggers stand in for those of the update's, and are listed.
-        if accepted.has_written && !row.has_triggered || merger.layout.key.iter().any(|at| is_edited(*at)) {
+        if merger.layout.key.iter().any(|at| is_edited(*at)) {
             return Err(self.duplicate(current));
         }
         for column in merger.layout.columns.iter().filter(|column| is_edited(column.ordinal)) {
@@ -137,7 +132,7 @@ impl TableTurn<'_> {
             }
             set.new.insert(column.id, value_bytes(&edited[column.ordinal]));
         }
-        Ok(())
+        Ok(Some(proposed))
     }
 
     /// Applies pairs of old and new values to the row that an insertion meets.
