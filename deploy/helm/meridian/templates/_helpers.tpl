@@ -106,4 +106,8 @@ containers:
       - {name: certs, mountPath: /etc/meridian/certs, readOnly: true}
 volumes:
   {{- include "meridian.certs" (list $chart "root" "client.root") | nindent 2 }}
+  {{- /* The hook runs before the upgrade makes this secret, so it would wait in vain for one that is missing. */}}
+  {{- if and (eq (index . 1) "shrink") (not $chart.Values.tls.existingSecret) }}
+      optional: true
+  {{- end }}
 {{- end }}
