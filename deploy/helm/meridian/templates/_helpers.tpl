@@ -93,7 +93,7 @@ restartPolicy: Never
 containers:
   - name: {{ index . 1 }}
     image: {{ include "meridian.image" $chart }}
-    command: {{ concat (list "bash" "-c" ($chart.Files.Get (printf "files/%s" (index . 1))) (index . 1)) (index . 3) | toJson }}
+    command: {{ concat (list "bash" "-c" ($chart.Files.Get (printf "files/%s" (index . 1))) (index . 1)) (index . 3 | default list) | toJson }}
     env:
       - {name: MERIDIAN_HOST, value: "{{ $name }}-0.{{ $name }}-nodes:17000"}
       - {name: MERIDIAN_CERTS, value: /etc/meridian/certs}
