@@ -63,6 +63,7 @@ service:
 listenHost: 0.0.0.0
 # An existing account, such as one with a cloud's identity for backups.
 serviceAccountName: ""
-# Further flags and variables of `meridian start`.
+# Further flags and variables of `meridian start`. Helm 4 refuses a variable that the chart sets too, so give a zone or a
+# region as a flag.
 extraArgs: []
 extraEnv: []
