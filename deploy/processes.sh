@@ -6,7 +6,11 @@ spawn() { # name, arguments
     refuse_taken_ports "$name" "$@" || exit 1
     setsid "$BIN" "$@" </dev/null >>"$DIR/$name.out" 2>>"$DIR/$name.log" &
     echo $! >"$DIR/$name.pid"
+    birth $! >"$DIR/$name.birth"
 }
+
+# Tells a process from a later one with its pid, as after a reboot: the boot, and the time of its start.
+birth() { echo "$(</proc/sys/kernel/random/boot_id) $(cut -d' ' -f22 "/proc/$1/stat" 2>/dev/null)"; }
 
 # Otherwise the process that has the port would be initialised, and would answer for the new one.
 refuse_taken_ports() { # name, arguments
@@ -20,7 +24,12 @@ refuse_taken_ports() { # name, arguments
     done
 }
 
-alive() { [ -f "$DIR/$1.pid" ] && kill -0 "$(cat "$DIR/$1.pid")" 2>/dev/null; }
+alive() { # name
+    local pid
+    pid=$(cat "$DIR/$1.pid" 2>/dev/null) && kill -0 "$pid" 2>/dev/null || return 1
+    # The scripts of 0.5 note no birth.
+    [ ! -e "$DIR/$1.birth" ] || [ "$(<"$DIR/$1.birth")" = "$(birth "$pid")" ]
+}
 
 end() { # name, signal
     alive "$1" || return 0
