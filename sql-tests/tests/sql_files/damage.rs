@@ -19,13 +19,31 @@ async fn the_script_leaves_sound_rows_alone() {
     let keys = "CREATE TABLE land (code char(3) PRIMARY KEY, name text COLLATE \"C\" UNIQUE);
         CREATE TABLE town (code text REFERENCES land, name text COLLATE \"POSIX\" REFERENCES land (name));
         INSERT INTO land VALUES ('NO', 'Norway');
-        INSERT INTO town VALUES ('NO ', 'Norway')";
+        INSERT INTO town VALUES ('NO ', 'Norway');
+        CREATE TABLE price (item int4range, days int4range, PRIMARY KEY (item, days WITHOUT OVERLAPS));
+        CREATE TABLE offer (item int4range, days int4range, FOREIGN KEY (item, PERIOD days) REFERENCES price);
+        INSERT INTO price VALUES ('[1,2)', '[1,5)'), ('[1,2)', '[5,9)');
+        INSERT INTO offer VALUES ('[1,2)', '[2,3)'), ('[1,2)', '[3,7)');
+        CREATE COLLATION caseless (provider = icu, locale = 'und-u-ks-level2', deterministic = false);
+        CREATE TABLE tag (name text COLLATE caseless, part text COLLATE \"C\") PARTITION BY LIST (part);
+        CREATE TABLE tag_all PARTITION OF tag DEFAULT;
+        CREATE UNIQUE INDEX ON tag (name COLLATE \"default\", part);
+        INSERT INTO tag VALUES ('a', 'x'), ('A', 'x');
+        CREATE TABLE draft (title text);
+        INSERT INTO draft VALUES (NULL)";
     client.batch_execute(keys).await.unwrap();
+    client.batch_execute("ALTER TABLE draft ADD NOT NULL title NOT VALID").await.unwrap();
     assert_eq!(survey(&url), (Some(0), String::new()));
 
     let local_day = "SET TimeZone = 'Asia/Tokyo';
         CREATE TABLE visit (at timestamptz CHECK (at::date = '2020-01-02'));
-        INSERT INTO visit VALUES ('2020-01-02 01:00')";
+        INSERT INTO visit VALUES ('2020-01-02 01:00');
+        CREATE TABLE shift (during tstzrange CHECK (extract(hour FROM lower(during)) = 9));
+        INSERT INTO shift VALUES ('[2020-01-02 09:00,)');
+        SET DateStyle = 'SQL, DMY';
+        CREATE TABLE form (day date, printed text, CHECK (day::text = printed), CHECK (day = printed::date));
+        INSERT INTO form VALUES ('2020-01-02', '02/01/2020');
+        RESET DateStyle";
     client.batch_execute(local_day).await.unwrap();
     let (status, script) = survey(&url);
     assert_eq!(status, Some(2), "{script}");
@@ -82,6 +100,8 @@ async fn the_script_mends_each_finding_in_another_database() {
         "outdated value in the generated column part: 2",
         "the sequence public.parent_id_seq will give again: 2",
         "have no parent in public.parent under the foreign key child_parent_fkey: 1",
+        "have no parent in public.rate under the foreign key covered: 2",
+        "have a value in pair that its type public.pair forbids: 1",
     ] {
         assert!(script.contains(finding), "{finding} is not in {script}");
     }
@@ -95,6 +115,9 @@ async fn the_script_mends_each_finding_in_another_database() {
     let aside = "SELECT string_agg(content::text, ' ' ORDER BY content::text) FROM set_aside.rows";
     assert_eq!(
         client.query_one(aside, &[]).await.unwrap().get::<_, String>(0),
-        r#"{"id": 1, "parent": 1} {"id": 3, "parent": 9} {"n": 1, "id": 1, "part": 1} {"the n": 3}"#
+        concat!(
+            r#"{"days": "[4,6)", "zone": "[1,2)"} {"days": null, "zone": "[1,2)"} {"id": 1, "parent": 1} "#,
+            r#"{"id": 3, "parent": 9} {"n": 1, "id": 1, "part": 1} {"pair": {"n": 1}} {"the n": 3}"#
+        )
     );
 }

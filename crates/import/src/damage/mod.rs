@@ -15,6 +15,7 @@ mod session;
 use std::collections::{BTreeMap, BTreeSet};
 use std::pin::Pin;
 
+use meridian_publisher::Target;
 pub use report::Damage;
 
 use crate::conninfo;
@@ -93,16 +94,32 @@ pub fn find_damage(url: String) -> Pin<Box<dyn Future<Output = Result<Damage>>>>
         for [database] in first.list::<1>("SELECT datname FROM pg_database ORDER BY 1").await? {
             report.enter(&database);
             address.database = database;
-            let surveyed = match Session::open(&address).await {
-                Ok(session) => Survey { session, report: &mut report }.database().await,
-                Err(error) => Err(error),
+            let surveyed = async {
+                let session = open_database(&address).await?;
+                Survey { session, report: &mut report }.database().await
             };
-            if let Err(error) = surveyed {
+            if let Err(error) = surveyed.await {
                 report.unchecked("the rest of this database", &error.to_string());
             }
         }
         Ok(report.end())
     })
+}
+
+/// A session whose `damage.not_valid` lists the columns with a NOT NULL that is NOT VALID. Only the catalog of version 18
+/// has them, but the rules must run under the database's own version.
+async fn open_database(address: &Target) -> Result<Session> {
+    let options = format!("{} -c postgres_version=18", address.options.as_deref().unwrap_or_default());
+    let mut newer = Session::open(&Target { options: Some(options), ..address.clone() }).await?;
+    let sql = "SELECT ARRAY(SELECT format('%s.%s', conrelid, conkey[1]) FROM pg_constraint \
+        WHERE contype = 'n' AND NOT convalidated)";
+    let [columns] = newer.row::<1>(sql).await?;
+    drop(newer);
+    let mut session = Session::open(address).await?;
+    session
+        .list::<1>(&format!("SELECT set_config('damage.not_valid', {}, false)", literal(&columns)))
+        .await?;
+    Ok(session)
 }
 
 /// The examination of one database.

@@ -9,7 +9,7 @@ WITH RECURSIVE rel AS (
     FROM rel JOIN pg_attribute a ON a.attrelid = rel.oid AND a.attnum > 0 AND NOT a.attisdropped
 ), index_part AS (
     SELECT i.indexrelid, n, format('(%s)', pg_get_indexdef(i.indexrelid, n, false))
-        || coalesce(' COLLATE ' || nullif(nullif(i.indcollation[n - 1], 0), 100)::regcollation::text, '') AS expr
+        || coalesce(' COLLATE ' || nullif(i.indcollation[n - 1], 0)::regcollation::text, '') AS expr
     FROM rel JOIN pg_index i ON i.indrelid = rel.oid AND (i.indisunique OR i.indisexclusion) AND i.indisvalid
         JOIN pg_class c ON c.oid = i.indexrelid, generate_series(1, i.indnkeyatts::int) n
     -- An index that reads settings has its own, so this session would compute other keys.
@@ -19,21 +19,32 @@ WITH RECURSIVE rel AS (
         CASE WHEN t.typtype <> 'p' THEN t.oid END AS right_type
     FROM pg_operator o JOIN pg_type t ON t.oid = oprright
 ), nested (whole, part) AS (
-    -- Each user's type, with itself and all types that its values contain.
-    SELECT oid, oid FROM pg_type WHERE oid >= 16384 AND (typtype = 'd' OR typcategory = 'A')
+    -- The type of each column and each domain, with itself and all types that its values contain.
+    SELECT oid, oid FROM pg_type WHERE oid IN (SELECT atttypid FROM col) OR oid >= 16384 AND typtype = 'd'
     UNION
     SELECT whole, next.part FROM nested JOIN (
-        SELECT oid, coalesce(nullif(typbasetype, 0), typelem) FROM pg_type WHERE oid >= 16384
-        UNION ALL SELECT t.oid, atttypid FROM pg_type t JOIN pg_attribute ON attrelid = typrelid WHERE atttypid >= 16384
-    ) next (oid, part) ON next.oid = nested.part AND next.part >= 16384
+        SELECT oid, coalesce(nullif(typbasetype, 0), typelem) FROM pg_type
+        UNION ALL SELECT t.oid, atttypid FROM pg_type t JOIN pg_attribute ON attrelid = typrelid
+            WHERE t.oid >= 16384 AND attnum > 0
+        UNION ALL SELECT rngtypid, rngsubtype FROM pg_range
+        UNION ALL SELECT rngmultitypid, rngsubtype FROM pg_range
+    ) next (oid, part) ON next.oid = nested.part AND next.part <> 0
+), timed AS (
+    -- The checks that read times, and whether one of these is an instant.
+    SELECT k.oid, bool_or(part = 'timestamptz'::regtype) AS is_zoned
+    FROM (SELECT oid, contypid FROM pg_constraint WHERE contype = 'c'
+        UNION ALL SELECT k.oid, atttypid FROM pg_constraint k
+            JOIN col ON col.oid = conrelid AND (attnum = ANY (conkey) OR 0 = ANY (conkey)) WHERE contype = 'c') k (oid, type)
+        JOIN nested ON whole = k.type JOIN pg_type t ON t.oid = part AND t.typcategory IN ('D', 'T')
+    GROUP BY k.oid
 ), changeable AS (
     -- Checks that may read the clock, the session or other rows. A sound row can fail them later.
     SELECT k.oid, contypid
-    FROM pg_constraint k, pg_get_constraintdef(k.oid) def
+    FROM pg_constraint k LEFT JOIN timed USING (oid), pg_get_constraintdef(k.oid) def
     WHERE contype = 'c' AND k.oid >= 16384 AND (def ~ '\m(CURRENT_|LOCALTIME|SESSION_USER|SYSTEM_USER|USER\M|with time zone)'
-        OR 'timestamptz'::regtype IN (SELECT typbasetype FROM pg_type WHERE oid = contypid UNION ALL
-            SELECT coalesce(nullif(typbasetype, 0), t.oid) FROM col JOIN pg_type t ON t.oid = atttypid
-            WHERE col.oid = conrelid AND attnum = ANY (conkey))
+        OR is_zoned OR def ~ '\mage\('
+        -- The text of a time depends on the session's formats.
+        OR def ~ '\)::(date|time|interval)' OR timed.oid IS NOT NULL AND def ~ '\)::(text|character|bpchar)'
         OR EXISTS (SELECT FROM regexp_matches(def, '("(?:[^"]|"")+"|[\w$]+)\(', 'g') called
             JOIN pg_proc p ON quote_ident(proname) = called[1] GROUP BY proname
             HAVING bool_and(provolatile <> 'i') OR bool_or(provolatile <> 'i' AND p.oid >= 16384)))
@@ -43,8 +54,7 @@ WITH RECURSIVE rel AS (
         format('pg_catalog.num_nulls(%I) > 0', attname), NULL::text
     FROM col JOIN pg_type t ON t.oid = atttypid
     WHERE relkind = 'r' AND (attnotnull OR t.typnotnull)
-        AND NOT EXISTS (SELECT FROM pg_constraint k WHERE k.conrelid = col.oid AND k.contype = 'n'
-            AND NOT k.convalidated AND k.conkey[1] = attnum)
+        AND format('%s.%s', col.oid, attnum) <> ALL (current_setting('damage.not_valid')::text[])
     UNION ALL
     SELECT col.oid, 0, 'row', format('have a value in %I that its type %s forbids', attname, type),
         -- The general test looks its type up for each row, so the common types have their own.
@@ -54,8 +64,9 @@ WITH RECURSIVE rel AS (
                 ((atttypmod - 4) >> 16) - ((((atttypmod - 4) & 2047) # 1024) - 1024))
             ELSE format('NOT pg_catalog.pg_input_is_valid(%I::text, %L)', attname, type) END,
         CASE WHEN t.oid IN (SELECT whole FROM nested JOIN changeable ON contypid = part) THEN '' END
-    FROM col JOIN pg_type t ON t.oid = atttypid LEFT JOIN pg_type e ON e.oid = t.typelem
-    WHERE relkind = 'r' AND (t.typtype = 'd' OR e.typtype = 'd' OR atttypmod >= 0 AND t.typcategory IN ('S', 'N', 'V', 'A'))
+    FROM col JOIN pg_type t ON t.oid = atttypid
+    WHERE relkind = 'r' AND (atttypmod >= 0 AND t.typcategory IN ('S', 'N', 'V', 'A')
+            OR t.oid IN (SELECT whole FROM nested JOIN pg_type d ON d.oid = part AND d.typtype = 'd'))
         AND t.oid NOT IN (SELECT whole FROM nested JOIN pg_constraint ON contypid = part AND NOT convalidated)
     UNION ALL
     SELECT oid, 0, 'row', format('have more digits in %I than %s allows', attname, type), condition,
@@ -105,12 +116,18 @@ WITH RECURSIVE rel AS (
     -- An index that agrees with its table proves uniqueness, unless it is deferrable or partitioned.
     SELECT rel.oid, 0, CASE WHEN relkind = 'r' AND i.indimmediate THEN 'index' ELSE 'table' END,
         format('repeat a key of the unique index %s', i.indexrelid::regclass),
-        format('(tableoid, ctid) IN (SELECT t, c FROM (SELECT tableoid, ctid, pg_catalog.row_number() '
-            'OVER (PARTITION BY %s ORDER BY tableoid, ctid) FROM %s WHERE %s) numbered (t, c, n) WHERE n > 1)', keys, source,
+        -- A partitioned table may have no `ctid`. Each partition has its own rule, so this one only compares them.
+        format('%1$s AND (tableoid, %2$s) IN (SELECT t, c FROM (SELECT tableoid, %2$s, pg_catalog.rank() '
+            'OVER (PARTITION BY %3$s ORDER BY %4$s) FROM %5$s WHERE %1$s) numbered (t, c, n) WHERE n > 1)',
             concat_ws(' AND ', coalesce('(' || pg_get_expr(i.indpred, i.indrelid) || ')', 'true'),
-                CASE WHEN NOT i.indnullsnotdistinct THEN format('pg_catalog.num_nulls(%s) = 0', keys) END)), NULL
+                CASE WHEN NOT i.indnullsnotdistinct THEN filled END),
+            CASE relkind WHEN 'r' THEN 'ctid' ELSE format('ROW(%s)::text COLLATE pg_catalog."C"', keys) END, keys,
+            CASE relkind WHEN 'r' THEN 'ctid' ELSE 'tableoid' END, source), NULL
     FROM rel JOIN pg_index i ON i.indrelid = rel.oid AND i.indisunique AND NOT i.indisexclusion
-        JOIN (SELECT indexrelid, string_agg(expr, ', ' ORDER BY n) AS keys FROM index_part GROUP BY 1) p USING (indexrelid)
+        -- One call can't take parts of different collations.
+        JOIN (SELECT indexrelid, string_agg(expr, ', ' ORDER BY n) AS keys,
+                string_agg(format('pg_catalog.num_nulls(%s) = 0', expr), ' AND ' ORDER BY n) AS filled
+            FROM index_part GROUP BY 1) p USING (indexrelid)
     UNION ALL
     -- Places are compared as texts, so that the planner joins by the constraint's equalities.
     SELECT rel.oid, 0, CASE WHEN k.condeferrable THEN 'table' ELSE 'index' END,
@@ -126,20 +143,27 @@ WITH RECURSIVE rel AS (
     GROUP BY rel.oid, source, k.conname, k.condeferrable
     UNION ALL
     SELECT rel.oid, parent.oid, 'reference', format('have no parent in %s under the foreign key %I', parent.name, k.conname),
-        format('pg_catalog.num_nulls(%s) = 0 AND NOT EXISTS (SELECT FROM %s "its parent" WHERE %s)',
-            string_agg(quote_ident(own.attname), ', ' ORDER BY n), parent.source,
+        format('pg_catalog.num_nulls(%s) < %s AND NOT EXISTS (SELECT FROM %s "its parent" WHERE %s%s)',
+            string_agg(quote_ident(own.attname), ', ' ORDER BY n), CASE k.confmatchtype WHEN 'f' THEN count(*) ELSE 1 END,
+            parent.source,
             -- The key compares by its operator's type and its parent's collation.
-            string_agg(format('"its parent".%I %s %s.%I%s%s', its.attname, op.name, rel.name, own.attname,
+            string_agg(format('"its parent".%I %s %s.%I%s%s', its.attname,
+                CASE WHEN is_period THEN 'OPERATOR(pg_catalog.&&)' ELSE op.name END, rel.name, own.attname,
                 '::' || format_type(nullif(op.right_type, own.atttypid), -1),
-                ' COLLATE ' || nullif(nullif(its.attcollation, own.attcollation), 0)::regcollation::text), ' AND ' ORDER BY n)),
+                ' COLLATE ' || nullif(nullif(its.attcollation, own.attcollation), 0)::regcollation::text), ' AND ' ORDER BY n),
+            -- Several parents may cover a period together.
+            min(format(' HAVING %s.%I OPERATOR(pg_catalog.<@) pg_catalog.range_agg("its parent".%I)',
+                rel.name, own.attname, its.attname)) FILTER (WHERE is_period)),
         -- A `timestamptz` equals another kind of time only in some zones.
         CASE WHEN bool_or((own.atttypid = 'timestamptz'::regtype) <> (its.atttypid = 'timestamptz'::regtype)) THEN '' END
     FROM rel JOIN pg_constraint k ON k.conrelid = rel.oid AND k.contype = 'f' AND k.convalidated AND k.conparentid = 0
         JOIN rel parent ON parent.oid = k.confrelid CROSS JOIN generate_subscripts(k.conkey, 1) n
         JOIN col own ON own.oid = rel.oid AND own.attnum = k.conkey[n]
         JOIN col its ON its.oid = parent.oid AND its.attnum = k.confkey[n]
-        JOIN op ON op.oid = k.conpfeqop[n]
-    GROUP BY rel.oid, rel.name, parent.oid, parent.name, parent.source, k.conname
+        JOIN op ON op.oid = k.conpfeqop[n],
+        -- Sessions of version 15 have no `conperiod`.
+        LATERAL (SELECT n = cardinality(k.conkey) AND pg_get_constraintdef(k.oid) ~ ', PERIOD ') period (is_period)
+    GROUP BY rel.oid, rel.name, parent.oid, parent.name, parent.source, k.conname, k.confmatchtype
 )
 SELECT rel.oid, parent, scope, name, source, what, condition,
     coalesce(mend, format(E'WITH gone AS (DELETE FROM %s WHERE %s RETURNING *)\n'
