@@ -26,7 +26,11 @@ tuned="$old dbname=tuned"
 sql "$tuned" -c 'GRANT USAGE ON SCHEMA information_schema TO reader' \
     -c 'GRANT SELECT ON information_schema.tables, pg_class TO reader' \
     -c 'CREATE COLLATION pg_catalog."de-AT-1996-x-icu" (provider = icu, locale = "de-AT-1996")'
+# As after pg_upgrade, all members of this extension are newer than it.
+sql "$tuned" -c 'CREATE EXTENSION citext' \
+    -c "UPDATE pg_depend SET deptype = 'e' FROM pg_extension e WHERE refobjid = e.oid AND deptype = 'e' AND extname = 'citext'"
 step 0 check "${given[@]}" --from "$tuned"
+says 'extension citext has passed through pg_upgrade'
 expect 0 "$(grep -c -e 'no dump has' -e "the system's" said || true)"
 sql "$tuned" <<'SQL'
 REVOKE SELECT ON information_schema.tables FROM PUBLIC; GRANT SELECT ON pg_shadow TO reader;

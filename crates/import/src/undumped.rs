@@ -81,6 +81,11 @@ const DROPPABLE: &str = "SELECT tableoid, oid, 0::oid AS whole FROM pg_namespace
 const MEMBERS: &str = "pg_depend d JOIN pg_extension e
     ON d.refclassid = 'pg_extension'::regclass AND d.refobjid = e.oid AND d.deptype = 'e'";
 
+/// True for an extension `e` that `pg_upgrade` has carried over, which creates it empty and then adds each member.
+const IS_UPGRADED: &str = "NOT EXISTS (SELECT FROM pg_depend own
+    WHERE own.refclassid = e.tableoid AND own.refobjid = e.oid AND own.deptype = 'e'
+      AND own.xmin::text::bigint <= e.xmin::text::bigint)";
+
 fn queries(major: u32) -> Vec<String> {
     let mut queries = vec![
         STANDARD_PRIVILEGES.to_owned(),
@@ -116,7 +121,9 @@ fn queries(major: u32) -> Vec<String> {
             .to_owned(),
         format!(
             "SELECT format('%s, which was added to extension %I', pg_describe_object(d.classid, d.objid, 0), e.extname)
-             FROM {MEMBERS} WHERE d.xmin::text::bigint > e.xmin::text::bigint"
+             FROM {MEMBERS} WHERE d.xmin::text::bigint > e.xmin::text::bigint
+               AND (NOT ({IS_UPGRADED}) OR (d.classid, d.objid) IN (
+                   SELECT tableoid, oid FROM pg_class WHERE relkind IN ('r', 'p', 'S')))"
         ),
     ];
     for (catalog, is_definition) in DEFINITIONS {
@@ -179,6 +186,12 @@ pub(crate) async fn check(source: &mut Server, findings: &mut Findings) -> Resul
         for subject in source.column(&format!("{sql} ORDER BY 1")).await? {
             findings.omission(format!("no dump has {subject}"));
         }
+    }
+    let upgraded = format!("SELECT quote_ident(extname) FROM pg_extension e WHERE {IS_UPGRADED} ORDER BY 1");
+    for name in source.column(&upgraded).await? {
+        findings.note(format!(
+            "extension {name} has passed through pg_upgrade: of the objects that were added to it, only tables and sequences are found"
+        ));
     }
     check_drops(source, findings).await
 }
