@@ -104,6 +104,7 @@ impl Session {
         params: Vec<Datum>,
         sink: &mut dyn ResultSink,
     ) -> Result<Vec<Datum>, SqlError> {
+        self.preserve_cursors_from(args).await?;
         let caller = self.statement_with(params)?;
         if args.iter().any(Expr::has_effects) {
             // A stable function among the arguments must not see the writes of the others.
@@ -208,6 +209,7 @@ impl Host for TopLevel<'_> {
     async fn compute(&mut self, expr: &Expr, variables: Row<'_>) -> Result<Datum, SqlError> {
         self.has_just_begun = false;
         self.note_call();
+        self.session.preserve_cursors_from(std::slice::from_ref(expr)).await?;
         let ctx = self.statement.ctx();
         self.session.serve_to(pin!(ctx.value(expr, variables)), Some(&mut *self.sink)).await
     }

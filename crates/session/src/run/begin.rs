@@ -8,7 +8,7 @@ use meridian_exec::{Environment, MemoryAccount, Statement};
 use meridian_kv_api::Reads;
 use meridian_plan::planned::CommandTag as Tag;
 use meridian_plan::session::SessionStatement;
-use meridian_plan::{PlannedStatement, StatementPlan};
+use meridian_plan::{Expr, PlannedStatement, StatementPlan};
 use meridian_services::modes::read_only_violation;
 use meridian_services::settings::staleness::Staleness;
 use meridian_services::unattended::write_placeholder;
@@ -141,6 +141,14 @@ impl Session {
         if (moves || !next.is_read_only) && self.portals.any(Portal::has_pending_reads)
             || next.has_effects && self.portals.any(Portal::reads_for_role)
         {
+            Box::pin(self.materialize_cursors()).await?;
+        }
+        Ok(())
+    }
+
+    /// Does the same before expressions that the session computes without a query. Their calls may write.
+    pub(crate) async fn preserve_cursors_from(&mut self, exprs: &[Expr]) -> Result<(), SqlError> {
+        if self.portals.any(Portal::has_pending_reads) && exprs.iter().any(Expr::has_effects) {
             Box::pin(self.materialize_cursors()).await?;
         }
         Ok(())
