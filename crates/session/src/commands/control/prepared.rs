@@ -98,6 +98,10 @@ impl Session {
                 })
             };
             let statement = self.statement(&planned, Vec::new())?;
+            if args.iter().any(meridian_plan::Expr::has_effects) {
+                // A stable function among the arguments must not see the writes of the others.
+                statement.open_sight();
+            }
             for ((arg, from), to) in args.iter().zip(types).zip(&bases) {
                 let ctx = statement.ctx();
                 let value = self.serve(std::pin::pin!(ctx.constant(arg))).await?;
