@@ -23,11 +23,6 @@ impl Readers {
         }
     }
 
-    /// `true` if no role has read rows, or no policy asks for the role.
-    pub fn is_empty(&self) -> bool {
-        self.0.is_empty()
-    }
-
     /// Precedes a fetch by the present role of `stmt`.
     ///
     /// # Errors

@@ -67,11 +67,14 @@ impl Session {
         let (describes, rows) = (call.describes, call.rows.as_ref());
         self.client.adopt_read_only(&mut self.txn);
         self.client.check_command_on_standby(&self.txn, statement)?;
-        // A write under the next role would read the rest of a cursor, which the first role could then not fetch.
-        if let SessionStatement::Set { name, .. } | SessionStatement::Reset(Some(name)) = statement
-            && switches_role(name)
-            && self.portals.any(Portal::reads_for_role)
-        {
+        // A write under the next role or custom setting would read the rest of a cursor, and choose another user's rows.
+        let concerns_policies = match statement {
+            SessionStatement::Set { name, .. } | SessionStatement::Reset(Some(name)) => {
+                switches_role(name) || name.contains('.')
+            }
+            other => matches!(other, SessionStatement::Reset(None)),
+        };
+        if concerns_policies && self.portals.any(Portal::reads_under_policy) {
             Box::pin(self.materialize_cursors()).await?;
         }
         let tag = match statement {

@@ -105,6 +105,15 @@ impl Session {
         sink: &mut dyn ResultSink,
     ) -> Result<Vec<Datum>, SqlError> {
         self.preserve_cursors_from(args).await?;
+        // A write in the body would read the rest of a cursor under the procedure's role and settings.
+        let desc = &routine.desc;
+        if self.portals.any(Portal::has_pending_reads)
+            && (desc.is_definer
+                || !desc.settings.is_empty()
+                || self.snapshot().reach(desc.head.id).shares_session_state)
+        {
+            Box::pin(self.materialize_cursors()).await?;
+        }
         let caller = self.statement_with(params)?;
         if args.iter().any(Expr::has_effects) {
             // A stable function among the arguments must not see the writes of the others.

@@ -134,12 +134,12 @@ impl Session {
     }
 
     /// Lets open cursors read their remaining rows before a statement that would change them: a write, and at READ
-    /// COMMITTED any statement, since it moves the snapshot. A query with effects may switch the role.
+    /// COMMITTED any statement, since it moves the snapshot. A query with effects may change the role or a setting.
     pub(super) async fn preserve_cursors(&mut self, next: &PlannedStatement) -> Result<(), SqlError> {
         let moves =
             self.txn.open().is_some_and(|t| t.attempt.kv.is_some() && t.attempt.reads == Reads::Statement);
         if (moves || !next.is_read_only) && self.portals.any(Portal::has_pending_reads)
-            || next.has_effects && self.portals.any(Portal::reads_for_role)
+            || next.has_effects && self.portals.any(Portal::reads_under_policy)
         {
             Box::pin(self.materialize_cursors()).await?;
         }

@@ -193,10 +193,15 @@ impl Portal {
         running.is_reading() && (!is_snapshot || may_read_temporary())
     }
 
-    /// `true` if a policy has chosen its first rows for a role, and it must read the others before the role changes.
-    pub(crate) fn reads_for_role(&self) -> bool {
-        matches!(&self.state, PortalState::Running(running) if !running.readers.is_empty())
+    /// `true` if a policy may have chosen its first rows by the role and the settings. It must read the others before
+    /// those change.
+    pub(crate) fn reads_under_policy(&self) -> bool {
+        let PortalState::Running(running) = &self.state else { return false };
+        let (planned, catalog) = (&running.statement.planned, &running.statement.catalog);
+        let mut tables = planned.uses.iter().filter_map(|id| catalog.table(TableId(id.0)));
+        running.has_computed_rows()
             && self.has_pending_reads()
+            && tables.any(|table| table.notes.security.enabled)
     }
 
     /// Applies the end of the transaction. Returns `true` if the portal stays open.

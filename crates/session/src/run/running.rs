@@ -217,6 +217,10 @@ impl Running {
         self.at == 0
     }
 
+    pub(crate) fn has_computed_rows(&self) -> bool {
+        self.tape.count() > 0
+    }
+
     /// `true` if it has computed rows that are not fetched yet.
     pub(crate) fn is_ahead(&self) -> bool {
         self.at < self.tape.count() || self.has_calls_left()
