@@ -3,6 +3,7 @@
 
 use std::sync::Arc;
 
+use meridian_catalog::{Object, ObjectId};
 use meridian_datum::{Datum, SqlError};
 use meridian_exec::{Environment, MemoryAccount, Statement};
 use meridian_kv_api::Reads;
@@ -138,7 +139,8 @@ impl Session {
     pub(super) async fn preserve_cursors(&mut self, next: &PlannedStatement) -> Result<(), SqlError> {
         let moves =
             self.txn.open().is_some_and(|t| t.attempt.kv.is_some() && t.attempt.reads == Reads::Statement);
-        if (moves || !next.is_read_only) && self.portals.any(Portal::has_pending_reads)
+        let calls_writer = || next.runs_routines && next.uses.iter().any(|id| self.may_call_writer(*id));
+        if self.portals.any(Portal::has_pending_reads) && (moves || !next.is_read_only || calls_writer())
             || next.has_effects && self.portals.any(Portal::reads_under_policy)
         {
             Box::pin(self.materialize_cursors()).await?;
@@ -148,10 +150,22 @@ impl Session {
 
     /// Does the same before expressions that the session computes without a query. Their calls may write.
     pub(crate) async fn preserve_cursors_from(&mut self, exprs: &[Expr]) -> Result<(), SqlError> {
-        if self.portals.any(Portal::has_pending_reads) && exprs.iter().any(Expr::has_effects) {
+        let may_write = |e: &Expr| {
+            e.has_effects()
+                || e.any(&mut |part| {
+                    matches!(part, Expr::Routine { routine, .. } if self.may_call_writer(routine.desc.head.id))
+                })
+        };
+        if self.portals.any(Portal::has_pending_reads) && exprs.iter().any(may_write) {
             Box::pin(self.materialize_cursors()).await?;
         }
         Ok(())
+    }
+
+    /// `true` for a routine that may lead to a write. Even a stable one may call a volatile one.
+    fn may_call_writer(&self, id: ObjectId) -> bool {
+        let catalog = self.snapshot();
+        matches!(catalog.object(id), Some(Object::Routine(_))) && !catalog.reach(id).only_reads()
     }
 
     /// Checks access mode and privileges, and begins the store's transaction if needed.
