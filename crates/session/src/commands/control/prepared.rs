@@ -82,6 +82,7 @@ impl Session {
         }
         let mut params = Vec::with_capacity(args.len());
         if !args.is_empty() {
+            self.preserve_cursors_from(args).await?;
             let had_run = self.txn.attempt.has_run;
             let had_kv = self.txn.attempt.kv.is_some();
             // The transaction that a query would begin for itself may be too narrow for the functions.
@@ -97,6 +98,10 @@ impl Session {
                 })
             };
             let statement = self.statement(&planned, Vec::new())?;
+            if args.iter().any(meridian_plan::Expr::has_effects) {
+                // A stable function among the arguments must not see the writes of the others.
+                statement.open_sight();
+            }
             for ((arg, from), to) in args.iter().zip(types).zip(&bases) {
                 let ctx = statement.ctx();
                 let value = self.serve(std::pin::pin!(ctx.constant(arg))).await?;
