@@ -116,13 +116,11 @@ impl FromScope {
         cols
     }
 
-    /// `true` if a join computes the column of this name from its sides.
-    fn merges(&self, name: &str) -> bool {
-        self.columns.iter().any(|(c, t)| {
-            *c.name == *name
-                && !self.tables[*t].invisible
-                && matches!(c.expr, Expr::Coalesce { .. } | Expr::Cast { .. })
-        })
+    /// The columns of this name that a join computes from its sides.
+    fn merged(&self, name: &str) -> impl Iterator<Item = &ScopeColumn> {
+        let visible = self.columns.iter().filter(|(_, t)| !self.tables[*t].invisible).map(|(c, _)| c);
+        visible
+            .filter(move |c| *c.name == *name && matches!(c.expr, Expr::Coalesce { .. } | Expr::Cast { .. }))
     }
 
     /// `true` if an entry of `columns` only lets the name of a function's table stand for its value.
@@ -184,9 +182,11 @@ impl Binder<'_> {
             _ => None,
         };
         let name = &*self.resolver.unmarked(name);
-        // A table of a subquery may have got a column of that name since.
-        let mut joins = std::iter::successors(Some(scope).filter(|_| is_merged), |s| s.parent);
-        let mut level = joins.find(|s| s.from.merges(name)).or(Some(scope));
+        // A table or a join of a subquery may have got a column of that name since.
+        let levels = std::iter::successors(Some(scope).filter(|_| is_merged), |s| s.parent);
+        let merged = levels.flat_map(|s| s.from.merged(name).map(move |c| (s, c)));
+        let meant = merged.min_by_key(|(_, c)| self.draft.renamable.named_after(c) != origin);
+        let mut level = Some(meant.map_or(scope, |(s, _)| s));
         let is_column = || std::iter::successors(Some(scope), |s| s.parent).any(|s| s.from.has_column(name));
         while let Some(s) = level {
             let mut found: Option<&(ScopeColumn, usize)> = None;
