@@ -23,8 +23,21 @@ pub(super) fn mentions(text: &str, word: &str) -> bool {
 
 /// `true` if a stored expression selects a field of this name.
 fn selects_field(text: &str, name: &str) -> bool {
-    let field = format!(").{}", meridian_catalog::quote_ident(name));
-    text.match_indices(&field).any(|(at, _)| !text[at + field.len()..].starts_with(is_letter))
+    let field = format!(".{}", meridian_catalog::quote_ident(name));
+    text.match_indices(&field)
+        .any(|(at, _)| ends_with_value(&text[..at]) && !text[at + field.len()..].starts_with(is_letter))
+}
+
+/// `true` if a text ends with `(x)`, `x[1]` or a field of these, and not with the name of a table or a schema.
+fn ends_with_value(mut text: &str) -> bool {
+    while !text.ends_with([')', ']']) {
+        while let Some((before, _)) = text.strip_suffix('"').and_then(|quoted| quoted.rsplit_once('"')) {
+            text = before;
+        }
+        let Some(before) = text.trim_end_matches(is_letter).strip_suffix('.') else { return false };
+        text = before;
+    }
+    true
 }
 
 /// `true` if a stored expression may have a constant of a composite type, or a ROW.
@@ -163,13 +176,17 @@ impl DdlBinder<'_> {
         Err(SqlError::unsupported(what).with_hint("Drop that definition, and create it again afterwards."))
     }
 
-    /// The stored expressions of a table, a view or a domain.
+    /// The stored expressions of a table, a view, a domain or a routine.
     fn expressions_of(&self, id: ObjectId) -> Vec<&str> {
         let mut texts: Vec<&str> = Vec::new();
         if let Some(Object::Type(ty)) = self.ctx.snapshot.object(id) {
             texts.extend(ty.domain().into_iter().flat_map(|domain| &domain.checks).map(|check| &*check.expr));
         }
-        // Queries and policies have fields by name only if an earlier release stored them.
+        // Queries have fields by name if an earlier release stored them, or if the row is that of a view or a join.
+        if let Some(Object::Routine(routine)) = self.ctx.snapshot.object(id) {
+            let row = crate::parse::markers::whole_row().value;
+            texts.extend(routine.bound_body().map(|sql| &*sql.text).filter(|text| text.contains(&row)));
+        }
         if let Some(Object::View(view)) = self.ctx.snapshot.object(id) {
             texts.push(&view.query.text);
         }
