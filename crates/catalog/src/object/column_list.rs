@@ -91,6 +91,13 @@ impl ColumnList {
         Some(ColumnList(list))
     }
 
+    /// The list with all columns, also those behind its last alias.
+    #[must_use]
+    pub fn unabridged(mut self) -> ColumnList {
+        self.0.retain(|listed| *listed != Listed::End);
+        self
+    }
+
     /// The names by position. A column without an alias is called `own(object, name)`, with a suffix if that is taken.
     pub fn names(
         &self,
@@ -121,7 +128,10 @@ impl ColumnList {
                 Listed::End => {
                     let is_taken =
                         |name: &String| names.iter().filter(|(other, ..)| other == name).count() > 1;
-                    let last = names.iter().rposition(|(name, _, is_alias)| *is_alias || is_taken(name));
+                    let last = names.iter().rposition(|(name, stored, _)| {
+                        let own = stored.and_then(|(id, column)| snapshot.column_name(id, column));
+                        own != Some(name.as_str()) || is_taken(name)
+                    });
                     names.truncate(last.map_or(names.len(), |last| last + 1));
                 }
                 Listed::Row { reference, aliases } => {

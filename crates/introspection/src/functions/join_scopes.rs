@@ -77,7 +77,7 @@ fn kind_of(lexeme: &str) -> Kind<'_> {
 }
 
 fn list_of(mark: &str, sql: &Sql, snapshot: &CatalogSnapshot) -> Kind<'static> {
-    let list = ColumnList::of(&mark.replace("\"\"", "\"")).unwrap_or_default();
+    let list = ColumnList::of(&mark.replace("\"\"", "\"")).unwrap_or_default().unabridged();
     if list.0.first() == Some(&Listed::Padding) {
         return Kind::Other("");
     }

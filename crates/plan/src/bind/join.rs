@@ -132,9 +132,8 @@ impl Binder<'_> {
             // A sequence's columns are fixed, and have no numbers in the catalog.
             let (relation, number) =
                 (ObjectId(column.origin.0), ColumnId(column.origin.1.unsigned_abs().into()));
-            let has_own_name = later.next().unwrap_or(is_relation);
-            let is_renamable = has_own_name && self.ctx.snapshot.column_name(relation, number).is_some();
-            self.draft.renamable.set(column, is_renamable.then_some(column.origin));
+            let is_renamable = is_relation && self.ctx.snapshot.column_name(relation, number).is_some();
+            self.draft.renamable.set(column, later.next().unwrap_or(is_renamable.then_some(column.origin)));
         }
         Ok(item)
     }

@@ -200,13 +200,14 @@ impl<'a> Resolver<'a> {
         Some(ast::TableAlias { columns: names.into_iter().map(column).collect(), ..alias.clone() })
     }
 
-    /// For each column of a stored list of aliases, whether it was added since, and so has no alias.
-    pub(super) fn later_columns(&self, alias: &ast::TableAlias) -> Vec<bool> {
+    /// For each column of a stored list of aliases, its origin if it was added since, and so has no alias.
+    pub(super) fn later_columns(&self, alias: &ast::TableAlias) -> Vec<Option<(u32, i16)>> {
         let list =
             alias.columns.first().and_then(|first| ColumnList::of(&first.name.value)).unwrap_or_default();
         let entries =
-            list.entries(self.ctx.snapshot, &|number| self.referenced(number), &|_, _| String::new());
-        entries.into_iter().map(|(.., is_alias)| !is_alias).collect()
+            list.unabridged()
+                .entries(self.ctx.snapshot, &|number| self.referenced(number), &|_, _| String::new());
+        entries.into_iter().map(|(_, stored, _)| stored.map(|(id, column)| (id.0, column.0 as i16))).collect()
     }
 
     /// The relation and the number of the column that a mark stands for. They tell it from a later column of its name.
