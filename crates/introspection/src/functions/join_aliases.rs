@@ -61,6 +61,8 @@ pub(super) struct JoinAliases {
     names: BTreeMap<Column, String>,
     /// The names that joins rely on.
     needed: BTreeSet<String>,
+    /// The pieces of the text that no alias applies to.
+    unaliased: BTreeSet<usize>,
 }
 
 impl JoinAliases {
@@ -72,7 +74,7 @@ impl JoinAliases {
         let mut groups = Groups { taken: scopes.words().map(str::to_owned).collect(), ..Groups::default() };
         for id in sql.refs.iter().map(|(id, _)| *id).collect::<BTreeSet<_>>() {
             for (_, name) in snapshot.row_columns(id) {
-                let group = groups.add(name, scopes.targets.contains(&id));
+                let group = groups.add(name, false);
                 groups.members.insert((id, name.to_owned()), group);
             }
         }
@@ -109,7 +111,15 @@ impl JoinAliases {
         JoinAliases {
             names: named.filter(|((_, own), alias)| own != alias).collect(),
             needed: needed.into_iter().map(|group| groups.names[group].0.clone()).collect(),
+            unaliased: scopes.unaliased.into_values().collect(),
         }
+    }
+
+    /// The aliases for the mark that is this piece of the text.
+    pub(super) fn at(&self, piece: usize) -> &Self {
+        static NONE: JoinAliases =
+            JoinAliases { names: BTreeMap::new(), needed: BTreeSet::new(), unaliased: BTreeSet::new() };
+        if self.unaliased.contains(&piece) { &NONE } else { self }
     }
 
     /// `true` if no other column may get this name, since a join relies on it.

@@ -3,7 +3,7 @@
 //! USING, a join's alias and a merged column find a column by its name among those of several items. The name was
 //! unique when the text was stored, but a column may have been renamed or added since.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
 use meridian_catalog::{CatalogSnapshot, ColumnList, Listed, ObjectId, Part, Piece, Side, Sql};
@@ -61,8 +61,10 @@ pub(super) struct JoinScopes<'a> {
     queries: Queries,
     /// The pairs of columns that USING joins.
     pub(super) merged: Vec<[Named; 2]>,
-    /// The relations that a statement writes. SQL allows them no list of aliases.
-    pub(super) targets: BTreeSet<ObjectId>,
+    /// The tokens of the relations that statements write. SQL allows them no list of aliases.
+    targets: BTreeSet<usize>,
+    /// The marks that no list of aliases reaches, each as its token and its piece.
+    pub(super) unaliased: BTreeMap<usize, usize>,
 }
 
 fn kind_of(lexeme: &str) -> Kind<'_> {
@@ -103,7 +105,9 @@ impl<'a> JoinScopes<'a> {
         };
         let (mut text, mut kinds) = (String::new(), Vec::new());
         let (mut merged, mut targets) = (Vec::new(), BTreeSet::new());
-        for piece in pieces {
+        let mut references = BTreeMap::new();
+        for (place, piece) in pieces.iter().enumerate() {
+            references.extend(matches!(piece, Piece::Reference(_)).then_some((kinds.len(), place)));
             let mut rest = match *piece {
                 Piece::Text(own) => own,
                 Piece::Control(b'(') => "(",
@@ -117,7 +121,7 @@ impl<'a> JoinScopes<'a> {
                                 .iter()
                                 .any(|words| before.ends_with(words))
                             {
-                                targets.insert(id);
+                                targets.insert(kinds.len());
                             }
                             Some(Kind::Relation(id))
                         }
@@ -147,7 +151,40 @@ impl<'a> JoinScopes<'a> {
             open.extend((kind == Kind::Other("(")).then_some(tokens.len()));
             tokens.push(Token { kind, at, open: around });
         }
-        JoinScopes { tokens, queries: Queries::of(&text), merged, targets }
+        let mut scopes =
+            JoinScopes { tokens, queries: Queries::of(&text), merged, targets, unaliased: references };
+        let aliased = scopes.aliased();
+        scopes.unaliased.retain(|at, _| !aliased.contains(at));
+        scopes
+    }
+
+    /// The tokens of the relations in FROM, and of the columns that an item of FROM qualifies. Other columns belong to
+    /// the target of a write, to a policy's table or to a value.
+    fn aliased(&self) -> BTreeSet<usize> {
+        let all = 0..self.tokens.len();
+        let is_source = |at: usize| {
+            matches!(self.kind(at), Some(Kind::Relation(_)))
+                && !(self.targets.contains(&at) || self.is(at + 1, ".") || self.follows(at, "OF"))
+        };
+        let is_word = |at: usize| matches!(self.kind(at), Some(Kind::Word(_)));
+        let names_item = |at: &usize| match is_word(*at) {
+            true => *at > 0 && (is_source(at - 1) || self.is(at - 1, ")")) && !self.is(at + 1, "."),
+            false => is_source(*at) && !is_word(at + 1),
+        };
+        let items: Vec<usize> = all.clone().filter(names_item).collect();
+        // A write sees no items outside of it, which may have the name of its target.
+        let statement = |&start: &usize| {
+            let closes = |at: usize| self.is(at, ")") && self.tokens[at].open == self.tokens[start].open;
+            start..(start..all.end).find(|at| self.is(*at, ";") || closes(*at)).unwrap_or(all.end)
+        };
+        let writes: Vec<Range<usize>> = self.targets.iter().map(statement).collect();
+        let is_qualified = |at: usize| {
+            let around = writes.iter().find(|write| write.contains(&at)).unwrap_or(&all);
+            items.iter().any(|item| around.contains(item) && self.kind(*item) == self.kind(at - 2))
+        };
+        all.clone()
+            .filter(|at| is_source(*at) || *at > 1 && self.is(at - 1, ".") && is_qualified(*at))
+            .collect()
     }
 
     /// The identifiers of the text.
@@ -237,6 +274,13 @@ impl<'a> JoinScopes<'a> {
             }
             (Kind::Other(")"), None, _) if has_alias && self.query(start + 1) != self.query(at + 1) => {
                 self.results(start, at)
+            }
+            // Only the clauses behind the query of an INSERT see its target.
+            (Kind::Relation(_), None, _) if self.follows(at, "INTO") && self.follows(at - 1, "INSERT") => {
+                return None;
+            }
+            (Kind::Relation(id), None, _) if self.targets.contains(&at) => {
+                snapshot.row_columns(*id).into_iter().map(|(_, name)| Named::Fixed(name.to_owned())).collect()
             }
             (Kind::Relation(id), None, _) if !is_qualifier && !self.follows(at, "OF") => {
                 let columns = snapshot.row_columns(*id).into_iter();

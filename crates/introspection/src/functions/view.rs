@@ -104,7 +104,10 @@ pub(crate) fn shown(sql: &Sql, own: &[String], scope: Scope<'_>, is_pretty: bool
                         if named.is_some() && is_inserted {
                             out.push_str(" AS");
                         }
-                        aliases.behind(id, named.as_deref().unwrap_or(text), scope.snapshot).or(named)
+                        aliases
+                            .at(at - 1)
+                            .behind(id, named.as_deref().unwrap_or(text), scope.snapshot)
+                            .or(named)
                     }
                     _ => None,
                 };
@@ -122,7 +125,7 @@ pub(crate) fn shown(sql: &Sql, own: &[String], scope: Scope<'_>, is_pretty: bool
                     _ if part == Part::Whole && tables.needs_schema(id, is_qualifier) => {
                         relation_name(id, scope, true)
                     }
-                    _ => reference(sql, *number, &aliases, scope, is_qualifier),
+                    _ => reference(sql, *number, aliases.at(at), scope, is_qualifier),
                 });
                 // No text follows that could bring the alias.
                 if let Some(name) = table_alias
