@@ -364,15 +364,21 @@ impl<'a> JoinScopes<'a> {
     /// `true` if a name at this place would be a column without a qualifier.
     fn is_value(&self, at: usize) -> bool {
         let is_name = |at: usize| matches!(self.kind(at), Some(Kind::Relation(_) | Kind::Word(_)));
-        let is_alias = |at: usize| at > 0 && (self.follows(at, ")") || is_name(at - 1));
+        // The first result stands behind the parentheses of DISTINCT ON.
+        let ends_item = |at: usize| {
+            self.is(at, ")") && !self.tokens[at].open.is_some_and(|open| self.follows(open, "ON"))
+        };
+        let is_alias = |at: usize| at > 0 && is_name(at) && (ends_item(at - 1) || is_name(at - 1));
         let is_listed = self.tokens[at].open.filter(|open| *open > 0).is_some_and(|open| {
             is_alias(open - 1)
                 || self.is(open - 1, "USING")
                 || matches!(self.kind(open - 1), Some(Kind::Relation(_)))
                 || self.is(open - 1, "EXTRACT") && at == open + 1
         });
-        !(["AS", ".", ":"].iter().any(|before| self.follows(at, before))
+        !(["AS", "."].iter().any(|before| self.follows(at, before))
+            || self.follows(at, ":") && self.follows(at - 1, ":")
             || [".", "("].iter().any(|behind| self.is(at + 1, behind))
+            || self.unaliased.contains_key(&at)
             || is_alias(at)
             || is_listed)
     }
