@@ -203,6 +203,9 @@ impl Binder<'_> {
                 (on, scope)
             }
             JoinConstraint::Natural => {
+                if let Some(findings) = &mut self.findings {
+                    findings.note_from(constraint, &left.scope);
+                }
                 let mut names = Vec::new();
                 for (c, _) in left.scope.columns.iter().filter(|(c, _)| !c.hidden) {
                     if right.scope.columns.iter().any(|(r, _)| !r.hidden && r.name == c.name) {

@@ -8,7 +8,7 @@ use meridian_datum::{Result, SqlError};
 use sqlparser::ast::{self, TableFactor};
 
 use super::Writer;
-use super::names::{Column, Level, Text, factors};
+use super::names::{Column, Level, Text};
 use crate::bind::from::alias_of;
 
 /// The columns of an item in order, with those that its joins have merged away.
@@ -124,17 +124,15 @@ impl<'q> Writer<'_, 'q> {
                 }
                 (None, _) => Err(SqlError::internal("a side of a join is an item")),
             };
-        let (mut layout, mut left) = (of_side(&item.relation)?, Vec::new());
-        factors(&item.relation, &mut left);
+        let mut layout = of_side(&item.relation)?;
         for join in &item.joins {
-            let (mut right, merged) = (of_side(&join.relation)?, self.merged_by(join, &left)?);
+            let (mut right, merged) = (of_side(&join.relation)?, self.merged_by(join)?);
             for name in &merged {
                 layout.merge(name);
                 right.merge(name);
             }
             layout.runs.insert(0, Run::without_row(merged.into_iter()));
             layout.runs.extend(right.runs);
-            factors(&join.relation, &mut left);
         }
         Ok(layout)
     }

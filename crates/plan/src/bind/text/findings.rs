@@ -253,7 +253,7 @@ impl Findings {
         self.items.insert(address(item), scope.clone());
     }
 
-    /// The names that a SELECT sees, or the first item of RETURNING.
+    /// The names that a SELECT sees, or the first item of RETURNING, or a NATURAL on its left.
     pub(in crate::bind) fn note_from<T>(&mut self, select: &T, scope: &FromScope) {
         self.froms.insert(address(select), scope.clone());
     }

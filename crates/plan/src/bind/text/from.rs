@@ -10,6 +10,7 @@ use super::{Choice, Writer};
 use crate::bind::arguments::{in_order, without_variadic};
 use crate::bind::from::alias_of;
 use crate::bind::join::constraint_of;
+use crate::bind::scope::FromScope;
 use crate::bind::{name_of, names_of, position_of};
 use crate::parse::markers::{defined_column, is_rows_from, join_alias};
 
@@ -40,7 +41,7 @@ impl<'q> Writer<'_, 'q> {
         let mut left = Vec::new();
         factors(&item.relation, &mut left);
         for join in &item.joins {
-            let mut names = self.using_list(join, &left)?;
+            let mut names = self.using_list(join)?;
             let alias = names.pop_if(|name| join_alias(name).is_some());
             for name in names {
                 self.declare_merged(name, &left, &join.relation, alias.as_deref().and_then(join_alias));
@@ -51,30 +52,19 @@ impl<'q> Writer<'_, 'q> {
     }
 
     /// The names of the columns that a join merges.
-    pub(super) fn merged_by(&self, join: &ast::Join, left: &[&'q TableFactor]) -> Result<Vec<String>> {
-        let mut names = self.using_list(join, left)?;
+    pub(super) fn merged_by(&self, join: &ast::Join) -> Result<Vec<String>> {
+        let mut names = self.using_list(join)?;
         names.retain(|name| join_alias(name).is_none());
         Ok(names)
     }
 
-    /// The same, followed by the alias behind USING.
-    fn using_list(&self, join: &ast::Join, left: &[&'q TableFactor]) -> Result<Vec<String>> {
-        let Some(c) = constraint_of(&join.join_operator) else { return Ok(Vec::new()) };
-        self.joined_by(c, &join.relation, left)
-    }
-
-    /// The names in USING with its alias, or those that NATURAL stands for.
-    fn joined_by(
-        &self,
-        constraint: &JoinConstraint,
-        right: &TableFactor,
-        left: &[&'q TableFactor],
-    ) -> Result<Vec<String>> {
-        match constraint {
-            JoinConstraint::Using(names) => {
+    /// The names in USING, followed by its alias, or those that NATURAL stands for.
+    fn using_list(&self, join: &ast::Join) -> Result<Vec<String>> {
+        match constraint_of(&join.join_operator) {
+            Some(JoinConstraint::Using(names)) => {
                 names.iter().map(|n| Ok(names_of(n)?.pop().unwrap_or_default())).collect()
             }
-            JoinConstraint::Natural => Ok(self.natural_names(right, left)),
+            Some(natural @ JoinConstraint::Natural) => Ok(self.natural_names(natural, &join.relation)),
             _ => Ok(Vec::new()),
         }
     }
@@ -88,10 +78,7 @@ impl<'q> Writer<'_, 'q> {
             J::FullOuter(c) => (" FULL JOIN ", Some(c)),
             _ => (" CROSS JOIN ", None),
         };
-        let mut names = match constraint {
-            Some(constraint) => self.joined_by(constraint, &join.relation, left)?,
-            None => Vec::new(),
-        };
+        let mut names = self.using_list(join)?;
         let alias = names.pop_if(|name| join_alias(name).is_some());
         let is_cross =
             matches!(constraint, Some(JoinConstraint::Natural)) && names.is_empty() && word == " JOIN ";
@@ -119,20 +106,13 @@ impl<'q> Writer<'_, 'q> {
         Ok(())
     }
 
-    fn natural_names(&self, right: &TableFactor, left: &[&'q TableFactor]) -> Vec<String> {
-        let names = |factor: &TableFactor| -> Vec<String> {
-            let scope = self.findings.item(factor);
+    fn natural_names(&self, natural: &JoinConstraint, right: &TableFactor) -> Vec<String> {
+        let names = |scope: Option<&FromScope>| -> Vec<String> {
             let columns = scope.into_iter().flat_map(|s| &s.columns).filter(|(c, _)| !c.hidden);
             columns.map(|(c, _)| c.name.to_string()).collect()
         };
-        let right = names(right);
-        let mut common: Vec<String> = Vec::new();
-        for name in left.iter().flat_map(|factor| names(factor)) {
-            if right.contains(&name) && !common.contains(&name) {
-                common.push(name);
-            }
-        }
-        common
+        let right = names(self.findings.item(right));
+        names(self.findings.from(natural)).into_iter().filter(|name| right.contains(name)).collect()
     }
 
     /// An item of FROM under its alias.
