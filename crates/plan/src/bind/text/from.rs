@@ -179,7 +179,9 @@ impl<'q> Writer<'_, 'q> {
             }
             TableFactor::NestedJoin { table_with_joins, alias } => {
                 self.text(if alias.is_some() { "(" } else { "" });
+                self.open_joins.push(factor);
                 self.joined(table_with_joins)?;
+                self.open_joins.pop();
                 self.text(if alias.is_some() { ")" } else { "" });
                 has_alias = alias.is_some();
             }

@@ -65,6 +65,8 @@ pub(super) struct Writer<'b, 'q> {
     out: String,
     indent: i32,
     levels: Vec<Level<'q>>,
+    /// The joins whose parentheses are open. Their aliases are not visible yet.
+    open_joins: Vec<&'q ast::TableFactor>,
 }
 
 /// The owner of the columns in a stored expression.
@@ -178,6 +180,7 @@ impl<'b, 'q> Writer<'b, 'q> {
             out: String::new(),
             indent: 0,
             levels: Vec::new(),
+            open_joins: Vec::new(),
         }
     }
 }

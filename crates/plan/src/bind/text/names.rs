@@ -265,7 +265,8 @@ impl<'q> Writer<'_, 'q> {
 
     /// The items that a name can mean here, from the innermost on.
     fn visible_items(&self) -> impl Iterator<Item = &Item<'q>> {
-        self.levels.iter().rev().flat_map(|level| level.items.iter().rev())
+        let items = self.levels.iter().rev().flat_map(|level| level.items.iter().rev());
+        items.filter(|item| !self.open_joins.iter().any(|join| item.is(join)))
     }
 
     /// The item that the binder has meant. The alias behind USING has none.
