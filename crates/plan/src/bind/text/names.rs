@@ -454,9 +454,10 @@ impl<'q> Writer<'_, 'q> {
     pub(super) fn star_column(&mut self, found: &TableColumn) -> Result<Node<'q>> {
         // The name of a merged column may be ambiguous, but its sides have qualified names.
         let ScopeColumn { name, expr, .. } = &found.column;
+        let is_repeated = self.levels.last().is_some_and(|level| level.repeated.contains(name));
         let is_ambiguous = match expr {
-            Expr::Cast { input, .. } => input.as_column().is_some() && self.is_ambiguous(name),
-            Expr::Coalesce { .. } => self.levels.last().is_some_and(|level| level.repeated.contains(name)),
+            Expr::Cast { input, .. } => is_repeated || input.as_column().is_some() && self.is_ambiguous(name),
+            Expr::Coalesce { .. } => is_repeated,
             _ => false,
         };
         if found.is_merged && is_ambiguous { self.merged_value(name, expr) } else { self.column(found) }
