@@ -132,9 +132,8 @@ impl Binder<'_> {
             // A sequence's columns are fixed, and have no numbers in the catalog.
             let (relation, number) =
                 (ObjectId(column.origin.0), ColumnId(column.origin.1.unsigned_abs().into()));
-            let has_own_name = later.next().unwrap_or(is_relation);
-            let is_renamable = has_own_name && self.ctx.snapshot.column_name(relation, number).is_some();
-            self.draft.renamable.set(column, is_renamable.then_some(column.origin));
+            let is_renamable = is_relation && self.ctx.snapshot.column_name(relation, number).is_some();
+            self.draft.renamable.set(column, later.next().unwrap_or(is_renamable.then_some(column.origin)));
         }
         Ok(item)
     }
@@ -204,6 +203,9 @@ impl Binder<'_> {
                 (on, scope)
             }
             JoinConstraint::Natural => {
+                if let Some(findings) = &mut self.findings {
+                    findings.note_from(constraint, &left.scope);
+                }
                 let mut names = Vec::new();
                 for (c, _) in left.scope.columns.iter().filter(|(c, _)| !c.hidden) {
                     if right.scope.columns.iter().any(|(r, _)| !r.hidden && r.name == c.name) {

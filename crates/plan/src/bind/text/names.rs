@@ -265,7 +265,8 @@ impl<'q> Writer<'_, 'q> {
 
     /// The items that a name can mean here, from the innermost on.
     fn visible_items(&self) -> impl Iterator<Item = &Item<'q>> {
-        self.levels.iter().rev().flat_map(|level| level.items.iter().rev())
+        let items = self.levels.iter().rev().flat_map(|level| level.items.iter().rev());
+        items.filter(|item| !self.open_joins.iter().any(|join| item.is(join)))
     }
 
     /// The item that the binder has meant. The alias behind USING has none.
@@ -453,9 +454,10 @@ impl<'q> Writer<'_, 'q> {
     pub(super) fn star_column(&mut self, found: &TableColumn) -> Result<Node<'q>> {
         // The name of a merged column may be ambiguous, but its sides have qualified names.
         let ScopeColumn { name, expr, .. } = &found.column;
+        let is_repeated = self.levels.last().is_some_and(|level| level.repeated.contains(name));
         let is_ambiguous = match expr {
-            Expr::Cast { input, .. } => input.as_column().is_some() && self.is_ambiguous(name),
-            Expr::Coalesce { .. } => self.levels.last().is_some_and(|level| level.repeated.contains(name)),
+            Expr::Cast { input, .. } => is_repeated || input.as_column().is_some() && self.is_ambiguous(name),
+            Expr::Coalesce { .. } => is_repeated,
             _ => false,
         };
         if found.is_merged && is_ambiguous { self.merged_value(name, expr) } else { self.column(found) }
