@@ -6,7 +6,7 @@ use chrono::{DateTime, SecondsFormat};
 use futures::future::BoxFuture;
 use meridian_rpc::admin::{AdminError, ClockStatus, NO_REPLICAS};
 use meridian_truetime::{Offset, Source};
-use meridian_types::NodeId;
+use meridian_types::{NodeId, Timestamp};
 
 use crate::commands::ask_all;
 use crate::{ServerError, Target};
@@ -57,7 +57,7 @@ pub fn clock_accept(target: &Target, is_confirmed: bool) -> BoxFuture<'_, Result
 /// Changes the cluster's source of time if `is_utc` names one, and shows it.
 ///
 /// # Errors
-/// The cluster refuses the change, or the node was not reached.
+/// The cluster refuses the change, or the node was not reached or is still starting.
 pub fn clock_source(target: &Target, is_utc: Option<bool>) -> BoxFuture<'_, Result<(), ServerError>> {
     Box::pin(async move {
         let client = target.client(SOURCE_TIMEOUT)?;
@@ -67,6 +67,10 @@ pub fn clock_source(target: &Target, is_utc: Option<bool>) -> BoxFuture<'_, Resu
         let status = client.node_status(NO_REPLICAS).await?;
         if status.cluster.is_none() {
             return Err(AdminError::NotInitialised.into());
+        }
+        if !knows_source(&status.clock) {
+            let detail = "this node is still starting: try again when it is ready".to_owned();
+            return Err(AdminError::Failed { detail }.into());
         }
         let name = |keepers: Vec<NodeId>| match keepers.is_empty() {
             true => "utc".to_owned(),
@@ -81,12 +85,17 @@ pub fn clock_source(target: &Target, is_utc: Option<bool>) -> BoxFuture<'_, Resu
     })
 }
 
+/// A node also names no keepers before it has read its folder, or has heard of them. It has never had a time then.
+fn knows_source(clock: &ClockStatus) -> bool {
+    clock.keeping.is_some() || clock.interval.is_some() || clock.past > Timestamp::ZERO
+}
+
 async fn accept_at(node: Target) -> Result<(), ServerError> {
     Ok(node.client(ACCEPT_TIMEOUT)?.accept_clock().await?)
 }
 
 /// A time for operators, in whole seconds.
-pub(crate) fn date(time: meridian_types::Timestamp) -> String {
+pub(crate) fn date(time: Timestamp) -> String {
     let time = DateTime::from_timestamp_nanos(i64::try_from(time.as_nanos()).unwrap_or(i64::MAX));
     time.to_rfc3339_opts(SecondsFormat::Secs, true)
 }
@@ -97,5 +106,21 @@ fn describe(clock: &ClockStatus) -> String {
         Some(jump) => format!("{time}, {} the node's own count", Offset(jump)),
         None if clock.unsure.is_empty() => time,
         None => format!("{time}; {}", clock.unsure),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use meridian_rpc::admin::KeepingStatus;
+
+    use super::*;
+
+    #[test]
+    fn a_node_that_starts_is_not_taken_to_be_on_utc() {
+        let (starting, time) = (ClockStatus::default, Timestamp::from_nanos(1));
+        assert!(!knows_source(&starting()));
+        assert!(knows_source(&ClockStatus { keeping: Some(KeepingStatus::default()), ..starting() }));
+        assert!(knows_source(&ClockStatus { interval: Some((time, time)), ..starting() }));
+        assert!(knows_source(&ClockStatus { past: time, ..starting() }), "an unsure clock on UTC");
     }
 }
