@@ -49,7 +49,7 @@ impl Drop for Log {
 /// Adds `warn` to a filter that names no level. A word such as `warning` counts as a module, and would hide all errors.
 fn with_level(filter: &str) -> String {
     let is_level = |part: &str| !part.is_empty() && part.parse::<LevelFilter>().is_ok();
-    if filter.contains('=') || filter.split(',').any(is_level) {
+    if filter.split(',').all(|part| part.contains('=')) || filter.split(',').any(is_level) {
         return filter.to_owned();
     }
     format!("warn,{filter}").trim_end_matches(',').to_owned()
@@ -95,6 +95,7 @@ mod tests {
     #[test]
     fn a_filter_without_a_level_hides_no_warning() {
         assert_eq!(["warning", ""].map(with_level), ["warn,warning", "warn"]);
+        assert_eq!(with_level("meridian_node=debug,warning"), "warn,meridian_node=debug,warning");
         for filter in ["off", "INFO", "meridian_node=debug", "meridian_node,error"] {
             assert_eq!(with_level(filter), filter);
         }
