@@ -103,7 +103,7 @@ impl TimeClient {
             Ok(Ok(value)) => Ok(value),
             // A master that does not know the time says why.
             Ok(Err(DialError::Status(status))) => Err(failed(status.message().to_owned())),
-            Ok(Err(error)) => Err(failed(error.to_string())),
+            Ok(Err(error)) => Err(failed(error.reason())),
             Err(_) => Err(failed("timed out".to_owned())),
         }
     }

@@ -660,5 +660,6 @@ async fn nobody_there_is_unreachable() {
     drop(listener);
     let client = AdminClient::new(&address, &Security::none(), Duration::from_secs(10)).unwrap();
     assert!(matches!(client.drain(DrainOptions::default()).await, Err(AdminError::Unreachable { .. })));
-    assert!(TimeClient::new(&address, Security::none()).poll().await.is_err());
+    let detail = TimeClient::new(&address, Security::none()).poll().await.unwrap_err().detail;
+    assert!(detail.starts_with("Connection refused"), "{detail}");
 }
