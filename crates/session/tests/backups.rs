@@ -354,6 +354,9 @@ async fn a_cluster_goes_into_an_empty_one() {
     // Another cluster does not go on with this one's chain.
     let made = run(&mut session, &format!("backup into {}", place.url())).await;
     assert!(made.contains("| full |"), "{made}");
+    let third = World::new().await;
+    let out = run(&mut third.session().await, &format!("restore from {}", place.url())).await;
+    assert!(out.contains("is of another cluster than the earlier backup"), "{out}");
 }
 
 #[tokio::test]

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use meridian_backup::{Found, Manifest, Provenance, Step};
+use meridian_backup::{Found, Manifest, Provenance, Scope, Step};
 use meridian_datum::{Result, SqlError, SqlState};
 use meridian_exec::sql_error;
 use meridian_kv_api::Runs;
@@ -88,12 +88,25 @@ impl DdlServices {
         }
     }
 
-    /// Warns a restore of the backup `picked` if the location also has the same objects from another history.
+    /// Warns a restore of the backup `picked` if the location also has the same objects from another cluster or
+    /// history.
     pub(super) async fn note_histories(&self, found: &[Found], picked: &Manifest) -> Result<()> {
         if picked.moment() > self.timestamp()? {
             self.note(format!(
                 "backup {} was taken by a clock that was ahead, so a later backup may have an earlier name",
                 picked.name
+            ));
+        }
+        // A new cluster may have backed itself up over the backups of the one that it replaces.
+        let is_hidden = |other: &&Manifest| {
+            other.origin != picked.origin
+                && other.until < picked.until
+                && (other.scope == picked.scope || picked.scope.iter().any(|s| s.kind == Scope::CLUSTER))
+        };
+        if let Some(other) = found.iter().filter_map(Found::whole).rfind(is_hidden) {
+            self.note(format!(
+                "backup {} is of another cluster than the earlier backup {}: to restore that one, name its moment with AS OF SYSTEM TIME",
+                picked.name, other.name
             ));
         }
         let Some(provenance) = &picked.provenance else { return Ok(()) };
