@@ -139,8 +139,10 @@ impl Session {
     pub(super) async fn preserve_cursors(&mut self, next: &PlannedStatement) -> Result<(), SqlError> {
         let moves =
             self.txn.open().is_some_and(|t| t.attempt.kv.is_some() && t.attempt.reads == Reads::Statement);
-        let calls_writer = || next.runs_routines && next.uses.iter().any(|id| self.may_call_writer(*id));
-        if self.portals.any(Portal::has_pending_reads) && (moves || !next.is_read_only || calls_writer())
+        if self.portals.any(Portal::has_pending_reads)
+            && (moves
+                || !next.is_read_only
+                || next.runs_routines && next.uses.iter().any(|id| self.may_call_writer(*id)))
             || next.has_effects && self.portals.any(Portal::reads_under_policy)
         {
             Box::pin(self.materialize_cursors()).await?;
@@ -150,16 +152,17 @@ impl Session {
 
     /// Does the same before expressions that the session computes without a query. Their calls may write.
     pub(crate) async fn preserve_cursors_from(&mut self, exprs: &[Expr]) -> Result<(), SqlError> {
-        let may_write = |e: &Expr| {
-            e.has_effects()
-                || e.any(&mut |part| {
-                    matches!(part, Expr::Routine { routine, .. } if self.may_call_writer(routine.desc.head.id))
-                })
-        };
-        if self.portals.any(Portal::has_pending_reads) && exprs.iter().any(may_write) {
+        if self.portals.any(Portal::has_pending_reads) && exprs.iter().any(|e| self.may_write(e)) {
             Box::pin(self.materialize_cursors()).await?;
         }
         Ok(())
+    }
+
+    fn may_write(&self, e: &Expr) -> bool {
+        e.has_effects()
+            || e.any(&mut |part| {
+                matches!(part, Expr::Routine { routine, .. } if self.may_call_writer(routine.desc.head.id))
+            })
     }
 
     /// `true` for a routine that may lead to a write. Even a stable one may call a volatile one.
