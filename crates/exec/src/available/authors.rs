@@ -19,7 +19,7 @@ use crate::changes::Written;
 use crate::context::Statement;
 
 /// Guards depend on these settings without reading them by name.
-const IMPLICIT_SETTINGS: [&str; 2] = ["search_path", "timezone"];
+const IMPLICIT_SETTINGS: [&str; 3] = ["search_path", "timezone", "datestyle"];
 
 /// A role by its id, which a rename keeps. A name that has no role stands for itself.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Message)]
@@ -320,8 +320,8 @@ impl Authors {
             Written::Updated(old, new) => (Privileges::UPDATE, old, new),
             Written::Deleted(rows) => (Privileges::DELETE, rows, rows),
         };
-        let authors: Vec<u32> =
-            self.of_statement(stmt, table, privilege)?.into_iter().map(|a| self.position(a)).collect();
+        let (authors, action) = self.of_statement(stmt, table, privilege)?;
+        let authors: Vec<u32> = authors.into_iter().map(|a| self.position(a)).collect();
         for (old, new) in old.iter().zip(new) {
             let earlier = self.of_row(table, &identity(layout, old)?);
             self.by_row
@@ -329,7 +329,7 @@ impl Authors {
                 .or_default()
                 .extend(earlier.iter().chain(&authors));
         }
-        Ok(authors.first().copied())
+        Ok(authors.first().copied().or_else(|| action.map(|author| self.position(author))))
     }
 
     pub(super) fn of_row(&self, table: &TableDesc, identity: &Values) -> Vec<u32> {
@@ -383,13 +383,14 @@ impl Authors {
         }) as u32
     }
 
-    /// A statement has several authors if it reaches the table in several ways.
+    /// A statement has several authors if it reaches the table in several ways. The action of a foreign key has none, but
+    /// its triggers need its settings, which come second.
     fn of_statement(
         &self,
         stmt: &Statement,
         table: &TableDesc,
         privilege: Privileges,
-    ) -> Result<Vec<Author>> {
+    ) -> Result<(Vec<Author>, Option<Author>)> {
         let (catalog, session) = (&*stmt.catalog, &stmt.session);
         let uses = |access: &&Access| {
             privilege == Privileges::INSERT && access.insert.is_some()
@@ -430,12 +431,15 @@ impl Authors {
         let is_action = privilege != Privileges::INSERT
             && !table.foreign_keys.is_empty()
             && session.user() == table.owner;
-        if authors.is_empty() && !is_action {
+        if authors.is_empty() && is_action {
+            return Ok((authors, (!table.notes.triggers.is_empty()).then_some(author)));
+        }
+        if authors.is_empty() {
             authors.push(author);
         }
         for author in &mut authors {
             author.guards = guards_sum(stmt, table, author)?;
         }
-        Ok(authors)
+        Ok((authors, None))
     }
 }

@@ -10,25 +10,31 @@
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::slice::from_ref;
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 
 use futures::future::BoxFuture;
 use meridian_available::merge::RowStamps;
-use meridian_catalog::TriggerEvent;
+use meridian_catalog::{TableDesc, TriggerEvent};
 use meridian_datum::{Result, SqlError, SqlState};
 use meridian_types::Key;
 
 use super::conflicts::Conflict;
 use super::guards::{Deed, Guard, Guards};
 use super::reconcile::with_settings_of;
-use super::record::{RowRecord, WriteRecord};
-use super::steps::{Batch, Step};
+use super::record::{RowRecord, Values, WriteRecord};
+use super::steps::{Batch, Edits, Step};
 use super::table::{self, Current, Outcome, TableMerger, differing};
 use super::triggers::{Caller, RowChange, has_row_triggers, has_row_triggers_for, undone};
 use super::turn::Turn;
 use crate::Deferred;
 use crate::context::{Environment, Statement};
 use crate::dml::{TableRow, duplicate_key};
+
+/// A client's statement in a transaction that has left the modes of constraints alone.
+static PLAIN: LazyLock<Batch> = LazyLock::new(Batch::default);
+
+/// The end of a transaction, at which no trigger waits any longer.
+static END: LazyLock<Batch> = LazyLock::new(|| Batch { all_wait: Some(false), ..Batch::default() });
 
 /// A reason for which triggers must judge a row again.
 pub(super) enum Doubt {
@@ -84,13 +90,14 @@ struct Change<'a> {
     author: Option<u32>,
     /// `None` for a row that the transaction has inserted and deleted.
     fate: Option<&'a Fate>,
+    edits: Option<&'a Edits>,
 }
 
 impl<'a> Change<'a> {
     /// The whole fate in one step.
     fn of(fate: &'a Fate, author: Option<u32>) -> Change<'a> {
         let (old, new, assigned) = (fate.old.clone(), fate.new.clone(), fate.assigned.clone());
-        Change { old, new, assigned, author, fate: Some(fate) }
+        Change { old, new, assigned, author, fate: Some(fate), edits: None }
     }
 
     fn rows(&self) -> RowChange<'_> {
@@ -108,7 +115,7 @@ struct Act<'a> {
     merger: Option<&'a TableMerger>,
     /// The batch's `start` and `depth`.
     statement: (usize, u32),
-    has_triggered: bool,
+    batch: &'a Batch,
     changes: Vec<Change<'a>>,
 }
 
@@ -116,8 +123,15 @@ struct Act<'a> {
 #[derive(Clone, Copy)]
 struct Firing<'a> {
     merger: &'a TableMerger,
-    has_triggered: bool,
+    batch: &'a Batch,
     change: &'a Change<'a>,
+}
+
+impl Firing<'_> {
+    /// The table and the event. The changes of a statement that agree in both share their transition tables.
+    fn write(self) -> (u32, u32) {
+        (self.merger.table().id.0, self.change.rows().event() as u32)
+    }
 }
 
 /// The state of a rehearsal between its statements.
@@ -173,7 +187,7 @@ impl<'a> Rehearsal<'a> {
             for event in [TriggerEvent::Delete, TriggerEvent::Update, TriggerEvent::Insert] {
                 let changes = self.fates_of(merger).map(|fate| Change::of(fate, fate.author));
                 let changes = changes.filter(|change| change.rows().event() == event).collect();
-                acts.push(Act { merger: Some(merger), statement: (0, 0), has_triggered: false, changes });
+                acts.push(Act { merger: Some(merger), statement: (0, 0), batch: &PLAIN, changes });
             }
         }
         Ok(acts)
@@ -192,12 +206,11 @@ impl<'a> Rehearsal<'a> {
                 if has_met && !step.is_last {
                     continue;
                 }
-                let earlier = rows.remove(&step.row);
-                if let (Some(fate), None, true) = (fate, &earlier, step.is_last) {
+                if let Some(fate) = fate.filter(|_| has_met) {
                     changes.push(Change::of(fate, batch.author));
                     continue;
                 }
-                let old = earlier.or_else(|| fate?.old.clone());
+                let old = rows.remove(&step.row).or_else(|| fate?.old.clone());
                 let new = match step.is_last {
                     true => fate.and_then(|fate| fate.new.clone()),
                     false => {
@@ -206,20 +219,11 @@ impl<'a> Rehearsal<'a> {
                     }
                 };
                 rows.extend(new.clone().filter(|_| !step.is_last).map(|new| (step.row, new)));
-                let assigned = match (&old, &new) {
-                    (Some(old), Some(new)) => differing(merger.table(), from_ref(old), from_ref(new)),
-                    _ => Vec::new(),
-                };
-                changes.push(Change { old, new, assigned, author: batch.author, fate });
+                let (assigned, edits) = (ordinals(merger.table(), &batch.assigned), step.edits.as_ref());
+                changes.push(Change { old, new, assigned, author: batch.author, fate, edits });
             }
-            let Batch { start, depth, has_triggered, .. } = *batch;
-            let merger = table.map(|(merger, _)| merger);
-            acts.push(Act {
-                merger,
-                statement: (acts.len().min(start as usize), depth),
-                has_triggered,
-                changes,
-            });
+            let statement = (acts.len().min(batch.start as usize), batch.depth);
+            acts.push(Act { merger: table.map(|(merger, _)| merger), statement, batch, changes });
         }
         Ok(acts)
     }
@@ -263,12 +267,38 @@ impl<'a> Rehearsal<'a> {
             let inserted = RowRecord { key: step.key.clone(), new: step.new.clone(), ..RowRecord::default() };
             return merger.create(&owner, &inserted, next_column, self.turn).await;
         };
-        // Without stamps in the row, no value of the step loses.
-        let mut merged = Current { row: merger.fill(row, &step.moves_to)?, stamps: RowStamps::default() };
-        let change =
-            table::Change { key: &step.key, old: &step.old, new: &step.new, seen: &RowStamps::default() };
-        merger.merge(&owner, change, &mut merged, self.turn, &mut Vec::new()).await?;
+        let merged = self.assign(merger, merger.fill(row, &step.moves_to)?, &step.old, &step.new).await?;
         merger.finish(merged, self.turn)
+    }
+
+    /// Merges values into a row without stamps, so that none of them loses.
+    async fn assign(
+        &self,
+        merger: &TableMerger,
+        row: TableRow,
+        old: &Values,
+        new: &Values,
+    ) -> Result<Current> {
+        let mut merged = Current { row, stamps: RowStamps::default() };
+        let change = table::Change { key: &Values::new(), old, new, seen: &RowStamps::default() };
+        let owner = self.stmt.as_role(&merger.table().owner);
+        merger.merge(&owner, change, &mut merged, self.turn, &mut Vec::new()).await?;
+        Ok(merged)
+    }
+
+    /// The new row of a change before its BEFORE triggers have edited it.
+    async fn proposed(&self, merger: &TableMerger, change: &Change<'_>) -> Result<Option<TableRow>> {
+        let proposed = change.fate.and_then(|fate| fate.proposed.as_ref());
+        let Some(mut row) = proposed.or(change.new.as_ref()).cloned() else { return Ok(None) };
+        let Some(edits) = change.edits else { return Ok(Some(row)) };
+        if let Some(old) = &change.old {
+            let ids: Vec<u32> = edits.unassigned.iter().chain(edits.new.keys()).copied().collect();
+            for at in ordinals(merger.table(), &ids) {
+                row[at].clone_from(&old[at]);
+            }
+        }
+        let merged = self.assign(merger, merger.fill(row, &edits.given)?, &edits.old, &edits.new);
+        Ok(Some(with_settings_of(self.stmt, &merger.table().owner, merged).await?.row))
     }
 
     async fn play<'p>(&self, acts: &'p [Act<'p>]) -> Result<Vec<Conflict>> {
@@ -300,7 +330,7 @@ impl<'a> Rehearsal<'a> {
         }
         if !progress.deferred.is_empty() {
             self.advance(acts, acts.len(), &mut progress).await?;
-            self.call_deferred(&mut progress).await?;
+            self.call_deferred(&END, &mut progress).await?;
         }
         Ok(progress.listed.into_values().cloned().collect())
     }
@@ -310,7 +340,7 @@ impl<'a> Rehearsal<'a> {
         for act in &acts[std::mem::replace(&mut progress.acts, end)..end] {
             match act.merger {
                 Some(merger) => self.put_changes(merger, &act.changes).await?,
-                None => self.call_deferred(progress).await?,
+                None => self.call_deferred(act.batch, progress).await?,
             }
         }
         Ok(())
@@ -333,23 +363,31 @@ impl<'a> Rehearsal<'a> {
         let all: Vec<&Guard> = guards.values().flatten().map(Arc::as_ref).collect();
         undone(self.stmt, all, async {
             let mut firings = Vec::new();
+            let mut written = BTreeMap::<_, [Vec<TableRow>; 2]>::new();
             for act in acts {
                 let Some(merger) = act.merger else { continue };
                 for changes in act.changes.chunks(rows_at_once(merger, &act.changes)) {
                     for change in changes {
-                        let firing = Firing { merger, has_triggered: act.has_triggered, change };
-                        let Some((_, caller)) = caller_of(firing) else { continue };
-                        let new = change.fate.and_then(|fate| fate.proposed.as_ref()).or(change.new.as_ref());
-                        caller.before(RowChange { new, ..change.rows() }).await?;
+                        let firing = Firing { merger, batch: act.batch, change };
+                        let Some((_, mut caller)) = caller_of(firing) else { continue };
+                        let new = self.proposed(merger, change).await?;
+                        caller.place(act.batch, act.batch.actions);
+                        caller.before(RowChange { new: new.as_ref(), ..change.rows() }).await?;
+                        let [old, new] = written.entry(firing.write()).or_default();
+                        old.extend(change.old.clone());
+                        new.extend(change.new.clone());
                         self.check_effects(firing, &caller, progress)?;
                         firings.push(firing);
                     }
                     self.put_changes(merger, changes).await?;
                 }
             }
+            // The AFTER triggers of an action's rows run in the statement that has caused it.
+            let actions = acts.iter().map(|act| act.batch.actions).min().unwrap_or_default();
             for firing in firings {
-                let Some((guard, caller)) = caller_of(firing) else { continue };
-                caller.after(firing.change.rows()).await?;
+                let Some((guard, mut caller)) = caller_of(firing) else { continue };
+                caller.place(firing.batch, actions);
+                caller.after(firing.change.rows(), &written[&firing.write()]).await?;
                 self.check_effects(firing, &caller, progress)?;
                 if caller.has_deferred() {
                     progress.deferred.push((firing, guard, caller));
@@ -360,8 +398,12 @@ impl<'a> Rehearsal<'a> {
         .await
     }
 
-    async fn call_deferred(&self, progress: &mut Progress<'_>) -> Result<()> {
-        let deferred = std::mem::take(&mut progress.deferred);
+    /// Calls the deferred triggers that the modes of this moment let go.
+    async fn call_deferred(&self, moment: &Batch, progress: &mut Progress<'_>) -> Result<()> {
+        let mut deferred = std::mem::take(&mut progress.deferred);
+        for (.., caller) in &mut deferred {
+            caller.place(moment, 0);
+        }
         let guards: Vec<&Guard> = deferred.iter().map(|(_, guard, _)| &**guard).collect();
         undone(self.stmt, guards, async {
             for (firing, _, caller) in &deferred {
@@ -370,7 +412,10 @@ impl<'a> Rehearsal<'a> {
             }
             Ok(())
         })
-        .await
+        .await?;
+        deferred.retain(|(.., caller)| caller.has_deferred());
+        progress.deferred = deferred;
+        Ok(())
     }
 
     fn guard(&self, merger: &TableMerger, author: Option<u32>) -> Result<Option<Arc<Guard>>> {
@@ -389,7 +434,7 @@ impl<'a> Rehearsal<'a> {
     ) -> Result<()> {
         let (Firing { merger, change, .. }, (has_written, has_effects)) = (firing, caller.writes());
         match (change.doubt(), &change.old) {
-            (Some(Doubt::NewGuards(conflict)), _) if has_effects && firing.has_triggered => {
+            (Some(Doubt::NewGuards(conflict)), _) if has_effects && firing.batch.has_triggered => {
                 progress.listed.insert((merger.table().id.0, &conflict.key), conflict);
                 Ok(())
             }
@@ -430,6 +475,11 @@ impl<'a> Rehearsal<'a> {
         stage.turn.clone_from(&self.stmt.turn);
         Box::pin(async move { with_settings_of(self.stmt, role, merger.put(&stage, &out)).await })
     }
+}
+
+/// The ordinals of those of these columns that still exist.
+fn ordinals(table: &TableDesc, ids: &[u32]) -> Vec<usize> {
+    (0..table.columns.len()).filter(|at| ids.contains(&table.columns[*at].id.0)).collect()
 }
 
 /// A BEFORE trigger finds the earlier rows of its statement written, unless the rows may trade unique values.

@@ -6,7 +6,7 @@ use meridian_catalog::{
     Authority, CatalogSnapshot, ColumnId, ObjectId, Part, Privileges, RoleId, TableDesc, TableId,
     permission_denied,
 };
-use meridian_datum::{Result, SqlError, SqlState};
+use meridian_datum::{Datum, Result, SqlError, SqlState};
 use meridian_plan::needs::{Need, Needs};
 use parking_lot::Mutex;
 use prost::Message;
@@ -143,8 +143,19 @@ impl UsedRights {
     }
 
     /// Notes that deferred triggers begin to run.
-    pub(crate) fn note_deferred_triggers(&self, stmt: &Statement) {
-        self.steps.lock().note_deferred_triggers(stmt);
+    pub(crate) fn note_deferred_triggers(&self, stmt: &Statement, is_end: bool) {
+        self.steps.lock().note_deferred_triggers(stmt, is_end);
+    }
+
+    /// Notes the changes of BEFORE triggers to the row that is written next.
+    pub(crate) fn note_edits(
+        &self,
+        table: (&TableDesc, &Stamping),
+        old: Option<&[Datum]>,
+        given_and_edited: [&[Datum]; 2],
+        assigned: &[usize],
+    ) {
+        self.steps.lock().note_edits(table, old, given_and_edited, assigned);
     }
 
     /// Notes a setting that a policy, a view or a trigger may depend on.

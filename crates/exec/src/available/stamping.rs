@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use meridian_available::merge::RowStamps;
 use meridian_available::{Origin, Stamp};
-use meridian_catalog::{MergeRule, TableDesc};
+use meridian_catalog::{MergeRule, TableDesc, TableId};
 use meridian_datum::{ArrayValue, DataType, Datum, Result, SqlError};
 use meridian_plan::same_value;
 use meridian_types::Timestamp;
@@ -42,6 +42,7 @@ impl MergedColumn {
 /// The layout of an available table.
 #[derive(Debug)]
 pub(crate) struct Stamping {
+    table: TableId,
     /// The ordinal of the hidden column.
     pub(crate) ordinal: usize,
     pub(super) key: Vec<usize>,
@@ -65,7 +66,7 @@ impl Stamping {
         let sets = columns.iter().filter(|column| column.rule == MergeRule::Set).map(|column| column.ordinal);
         let sets_of_domains = sets.filter(|at| matches!(table.columns[*at].ty, DataType::User(_))).collect();
         let key_ids = key.iter().map(|at| table.columns[*at].id.0).collect();
-        Some(Arc::new(Stamping { ordinal, key, key_ids, columns, sets_of_domains }))
+        Some(Arc::new(Stamping { table: table.id, ordinal, key, key_ids, columns, sets_of_domains }))
     }
 
     pub(super) fn key_values(&self, row: &[Datum]) -> Values {
@@ -99,6 +100,9 @@ impl Stamping {
     ) -> Result<()> {
         let moves = old.is_some_and(|old| !self.key.iter().all(|at| same_value(&old[*at], &new[*at])));
         let is_open = stmt.deferred.is_tentative();
+        if let Some(used) = stmt.deferred.used_rights().filter(|_| old.is_some()) {
+            used.steps.lock().note_assigned(self.table, assigned);
+        }
         // A row with another key is another row, unless a tentative write takes it there.
         let (old, moved) = if is_open || !moves { (old, None) } else { (None, old) };
         let before = old.map(|old| stamps_in(&old[self.ordinal])).transpose()?;

@@ -2,9 +2,10 @@
 //! each trigger the rows of its own moment, and a difference of rows does not have it.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::slice::from_ref;
 
 use meridian_available::WRITE_BYTES_MAX;
-use meridian_catalog::{TableDesc, TriggerEvent};
+use meridian_catalog::{TableDesc, TableId, TriggerEvent};
 use meridian_datum::Datum;
 use meridian_plan::same_value;
 use prost::Message;
@@ -13,6 +14,7 @@ use super::record::{Values, value_bytes};
 use super::stamping::Stamping;
 use crate::changes::Written;
 use crate::context::Statement;
+use crate::large;
 
 /// The steps that an open transaction keeps in memory.
 const OPEN_BYTES_MAX: usize = 16 * WRITE_BYTES_MAX;
@@ -29,14 +31,14 @@ pub(super) struct Batch {
     pub(super) table: u32,
     /// A [`TriggerEvent`].
     #[prost(uint32, tag = "2")]
-    event: u32,
+    pub(super) event: u32,
     /// The number of batches before the statement came to its first row. With `depth` it names the statement.
     #[prost(uint32, tag = "3")]
     pub(super) start: u32,
     /// The number of triggers around the statement.
     #[prost(uint32, tag = "4")]
     pub(super) depth: u32,
-    /// A position among the write's authors. The action of a foreign key has none.
+    /// A position among the write's authors. The action of a foreign key has one only for its triggers.
     #[prost(uint32, optional, tag = "5")]
     pub(super) author: Option<u32>,
     /// The table has triggers for this event, and triggers have written rows of the write.
@@ -44,6 +46,17 @@ pub(super) struct Batch {
     pub(super) has_triggered: bool,
     #[prost(message, repeated, tag = "7")]
     pub(super) steps: Vec<Step>,
+    /// The number of foreign keys' actions around the rows.
+    #[prost(uint32, tag = "8")]
+    pub(super) actions: u32,
+    /// The columns that an update's statement has assigned.
+    #[prost(uint32, repeated, tag = "9")]
+    pub(super) assigned: Vec<u32>,
+    /// With `wait`, the [modes](crate::Deferred::modes) of the constraints.
+    #[prost(bool, optional, tag = "10")]
+    pub(super) all_wait: Option<bool>,
+    #[prost(btree_map = "uint32, bool", tag = "11")]
+    pub(super) wait: BTreeMap<u32, bool>,
 }
 
 /// One change of one row. Writes store it, so tags never change.
@@ -65,6 +78,24 @@ pub(super) struct Step {
     /// The new key of an update that changes it.
     #[prost(btree_map = "uint32, bytes", tag = "6")]
     pub(super) moves_to: Values,
+    #[prost(message, optional, tag = "7")]
+    pub(super) edits: Option<Edits>,
+}
+
+/// The changes of BEFORE triggers to a row, which a rehearsal takes back before it calls them. Tags never change.
+#[derive(Clone, PartialEq, Message)]
+pub(super) struct Edits {
+    /// The changed columns to which the statement has given no value.
+    #[prost(uint32, repeated, tag = "1")]
+    pub(super) unassigned: Vec<u32>,
+    /// The statement's values of the others, unless an update combines them.
+    #[prost(btree_map = "uint32, bytes", tag = "2")]
+    pub(super) given: Values,
+    /// The old values and the statement's, in the columns that an update combines.
+    #[prost(btree_map = "uint32, bytes", tag = "3")]
+    pub(super) old: Values,
+    #[prost(btree_map = "uint32, bytes", tag = "4")]
+    pub(super) new: Values,
 }
 
 impl Batch {
@@ -74,13 +105,21 @@ impl Batch {
 }
 
 impl Step {
-    fn new(table: &TableDesc, layout: &Stamping, old: Option<&[Datum]>, new: &[Datum]) -> Step {
+    fn new(
+        table: &TableDesc,
+        layout: &Stamping,
+        old: Option<&[Datum]>,
+        new: &[Datum],
+        assigned: &[usize],
+    ) -> Step {
         let (key, next_key) = (layout.key_values(old.unwrap_or(new)), layout.key_values(new));
         let moves_to = if next_key == key { Values::new() } else { next_key };
         let mut step = Step { key, moves_to, ..Step::default() };
         for column in layout.columns.iter().filter(|column| !table.columns[column.ordinal].hidden) {
             let (old, new) = (old.map(|old| &old[column.ordinal]), &new[column.ordinal]);
-            if !same_value(old.unwrap_or(&Datum::Null), new) {
+            // An assignment of the value that the write saw may replace an unseen one.
+            let is_assigned = assigned.contains(&column.ordinal) && !large::in_row(from_ref(new));
+            if is_assigned || !same_value(old.unwrap_or(&Datum::Null), new) {
                 step.new.insert(column.id, value_bytes(new));
                 step.old.extend(old.filter(|_| column.combines()).map(|old| (column.id, value_bytes(old))));
             }
@@ -96,9 +135,44 @@ pub(super) struct Steps {
     batches: Vec<Batch>,
     /// The size of all batches so far, also of undone ones.
     bytes: usize,
+    /// The ordinals that the latest update of each table has assigned.
+    assigned: BTreeMap<TableId, Vec<usize>>,
+    /// Those of the latest row that has passed BEFORE triggers: with its table, its key, and whether it is new.
+    edits: Option<((TableId, Values, bool), Edits)>,
 }
 
 impl Steps {
+    pub(super) fn note_assigned(&mut self, table: TableId, assigned: &[usize]) {
+        assigned.clone_into(self.assigned.entry(table).or_default());
+    }
+
+    pub(super) fn note_edits(
+        &mut self,
+        (table, layout): (&TableDesc, &Stamping),
+        old: Option<&[Datum]>,
+        [given, edited]: [&[Datum]; 2],
+        assigned: &[usize],
+    ) {
+        let mut edits = Edits::default();
+        for (at, column) in table.columns.iter().enumerate() {
+            if column.hidden || column.generated || same_value(&given[at], &edited[at]) {
+                continue;
+            }
+            let combines = layout.columns.iter().any(|merged| merged.ordinal == at && merged.combines());
+            match old {
+                _ if large::in_row(from_ref(&given[at])) => edits.unassigned.extend(old.map(|_| column.id.0)),
+                Some(_) if !assigned.contains(&at) => edits.unassigned.push(column.id.0),
+                Some(old) if combines => {
+                    edits.old.insert(column.id.0, value_bytes(&old[at]));
+                    edits.new.insert(column.id.0, value_bytes(&given[at]));
+                }
+                _ => drop(edits.given.insert(column.id.0, value_bytes(&given[at]))),
+            }
+        }
+        let row = || (table.id, layout.key_values(old.unwrap_or(edited)), old.is_none());
+        self.edits = (edits != Edits::default()).then(|| (row(), edits));
+    }
+
     pub(super) fn note(
         &mut self,
         stmt: &Statement,
@@ -106,9 +180,12 @@ impl Steps {
         author: Option<u32>,
         rows: Written<'_>,
     ) {
-        let step =
-            |old: Option<&Vec<Datum>>, new: &[Datum]| Step::new(table, layout, old.map(Vec::as_slice), new);
-        let (event, steps): (_, Vec<Step>) = match rows {
+        let assigned = self.assigned.get(&table.id).filter(|_| matches!(rows, Written::Updated(..)));
+        let assigned = assigned.cloned().unwrap_or_default();
+        let step = |old: Option<&Vec<Datum>>, new: &[Datum]| {
+            Step::new(table, layout, old.map(Vec::as_slice), new, &assigned)
+        };
+        let (event, mut steps): (_, Vec<Step>) = match rows {
             Written::Inserted(rows) => {
                 (TriggerEvent::Insert, rows.iter().map(|row| step(None, row)).collect())
             }
@@ -119,16 +196,31 @@ impl Steps {
                 (TriggerEvent::Delete, rows.iter().map(|row| step(Some(row), row)).collect())
             }
         };
-        if !steps.is_empty() {
-            let (table, event, start, depth) =
-                (table.id.0, event as u32, stmt.first_batch(), stmt.trigger_depth);
-            self.push(stmt, Batch { table, event, start, depth, author, has_triggered: false, steps });
-        }
+        let Some(last) = steps.last_mut() else { return };
+        let row = (table.id, last.key.clone(), event == TriggerEvent::Insert);
+        let edits = self.edits.take().filter(|(of, _)| *of == row && event != TriggerEvent::Delete);
+        last.edits = edits.map(|(_, edits)| edits);
+        let (all_wait, wait) = stmt.deferred.modes();
+        let batch = Batch {
+            table: table.id.0,
+            event: event as u32,
+            start: stmt.first_batch(),
+            depth: stmt.trigger_depth,
+            author,
+            has_triggered: false,
+            steps,
+            actions: stmt.action_depth,
+            assigned: assigned.iter().filter_map(|at| Some(table.columns.get(*at)?.id.0)).collect(),
+            all_wait,
+            wait,
+        };
+        self.push(stmt, batch);
     }
 
     /// Notes that deferred triggers begin to run.
-    pub(super) fn note_deferred_triggers(&mut self, stmt: &Statement) {
-        self.push(stmt, Batch::default());
+    pub(super) fn note_deferred_triggers(&mut self, stmt: &Statement, is_end: bool) {
+        let (all_wait, wait) = if is_end { (Some(false), BTreeMap::new()) } else { stmt.deferred.modes() };
+        self.push(stmt, Batch { all_wait, wait, ..Batch::default() });
     }
 
     fn push(&mut self, stmt: &Statement, batch: Batch) {
@@ -179,7 +271,7 @@ impl Steps {
         }
         for Row { key, last_step: (batch, at), .. } in rows {
             let step = &mut batches[batch].steps[at];
-            *step = Step { row: step.row, is_last: true, key, ..Step::default() };
+            *step = Step { row: step.row, is_last: true, key, edits: step.edits.take(), ..Step::default() };
         }
         let bytes: usize = batches.iter().map(Batch::encoded_len).sum();
         if bytes > RECORDED_BYTES_MAX { Vec::new() } else { batches }

@@ -10,6 +10,7 @@ use meridian_datum::{Result, SqlError, SqlState};
 
 use super::guards::{Guard, Inputs, Watched};
 use super::reconcile::bounded;
+use super::steps::Batch;
 use crate::context::{Environment, Statement};
 use crate::dml::{TableRow, Triggers};
 use crate::{Deferred, sql_error};
@@ -87,6 +88,12 @@ impl Guard {
 }
 
 impl Caller {
+    /// Gives the next calls the depth and the constraints' modes of a batch at the origin.
+    pub(super) fn place(&mut self, batch: &Batch, actions: u32) {
+        (self.stmt.trigger_depth, self.stmt.action_depth) = (batch.depth, actions);
+        self.stmt.deferred.set_modes(batch.all_wait, &batch.wait);
+    }
+
     /// Calls the BEFORE triggers, and returns their row. 55000 if one skips it.
     pub(super) async fn before(&self, change: RowChange<'_>) -> Result<TableRow> {
         let RowChange { old, new, assigned } = change;
@@ -98,11 +105,12 @@ impl Caller {
         })
     }
 
-    /// Calls the AFTER triggers that are not deferred.
-    pub(super) async fn after(&self, change: RowChange<'_>) -> Result<()> {
+    /// Calls the AFTER triggers that are not deferred. `all` are the old and the new rows of their transition tables.
+    pub(super) async fn after(&self, change: RowChange<'_>, all: &[Vec<TableRow>; 2]) -> Result<()> {
         let [old, new] = [change.old, change.new].map(|row| row.map(from_ref).unwrap_or_default());
         self.run(Box::pin(async {
-            self.triggers.after(&self.stmt, change.event(), old, new, change.assigned).await?;
+            self.triggers.keep(&self.stmt, change.event(), &all[0], &all[1])?;
+            self.triggers.queue_after(&self.stmt, change.event(), old, new, change.assigned).await?;
             self.stmt.settle().await
         }))
         .await
@@ -113,9 +121,9 @@ impl Caller {
         self.stmt.deferred.has_calls(self.table.id)
     }
 
-    /// Calls the deferred triggers.
+    /// Calls the deferred triggers that the present modes hold back no longer.
     pub(super) async fn deferred(&self) -> Result<()> {
-        self.run(Box::pin(self.stmt.call_deferred(true))).await
+        self.run(Box::pin(self.stmt.call_deferred(false))).await
     }
 
     /// Whether the triggers have run a statement that writes, and whether such a statement has changed a row.

@@ -164,9 +164,16 @@ impl<'t, 'a> Pipeline<'t, 'a> {
         mut new: Option<&mut TableRow>,
     ) -> Result<bool> {
         if self.has_before_triggers {
+            let tentative =
+                self.target.writer.stamping.as_deref().zip(self.target.ctx.stmt.deferred.used_rights());
+            let given = tentative.and_then(|_| new.as_deref().cloned());
             let Some(row) = Box::pin(self.fire(old, new.as_deref_mut().map(take))).await? else {
                 return Ok(false);
             };
+            if let Some(((layout, used), given)) = tentative.zip(given) {
+                let table = (&*self.target.plan.table, layout);
+                used.note_edits(table, old.map(Vec::as_slice), [&given[..], &row[..]], &self.assigned);
+            }
             if let Some(new) = new.as_deref_mut() {
                 *new = row;
             }

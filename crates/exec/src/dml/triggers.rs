@@ -283,7 +283,7 @@ impl Triggers {
     }
 
     /// Like [`Self::after`], for rows that are already in the transition tables.
-    pub(super) async fn queue_after(
+    pub(crate) async fn queue_after(
         &self,
         stmt: &Statement,
         event: TriggerEvent,

@@ -198,6 +198,19 @@ impl Deferred {
         self.0.state.lock().waits(constraint)
     }
 
+    /// The result of SET CONSTRAINTS so far: whether all constraints are deferred, and the exceptions by oid.
+    pub(crate) fn modes(&self) -> (Option<bool>, BTreeMap<u32, bool>) {
+        let state = self.0.state.lock();
+        (state.all, state.some.clone())
+    }
+
+    /// Replaces the [modes](Self::modes).
+    pub(crate) fn set_modes(&self, all: Option<bool>, some: &BTreeMap<u32, bool>) {
+        let mut state = self.0.state.lock();
+        let state = Arc::make_mut(&mut state);
+        (state.all, state.some) = (all, some.clone());
+    }
+
     /// Has a trigger called later. Its rows take so many bytes, and all of them together what a statement may hold.
     ///
     /// # Errors
@@ -617,7 +630,7 @@ impl Statement {
             if let Some(used) =
                 self.deferred.used_rights().filter(|_| !std::mem::replace(&mut has_begun, true))
             {
-                used.note_deferred_triggers(self);
+                used.note_deferred_triggers(self, is_end);
             }
             fired.follow(self).await?;
             self.settle().await?;

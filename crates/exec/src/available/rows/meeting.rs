@@ -112,7 +112,13 @@ impl TableTurn<'_> {
         set: &mut Assignments,
     ) -> Result<Option<TableRow>> {
         let (merger, table) = (self.merger, self.merger.table());
-        let Some(caller) = guard.caller(self.stmt, table, TriggerEvent::Update) else { return Ok(None) };
+        let Some(mut caller) = guard.caller(self.stmt, table, TriggerEvent::Update) else { return Ok(None) };
+        let mut insertions = self.write.batches.iter().filter(|batch| batch.is(TriggerEvent::Insert));
+        if let Some(batch) = insertions.find(|batch| {
+            batch.table == table.id.0 && batch.author.is_some_and(|at| row.authors.contains(&at))
+        }) {
+            caller.place(batch, batch.actions);
+        }
         // Without stamps in the row, no value of SET loses.
         let mut proposed = Current { row: current.clone(), stamps: RowStamps::default() };
         let change = Change { key: &row.key, old: &set.old, new: &set.new, seen: &RowStamps::default() };
