@@ -332,6 +332,22 @@ impl Authors {
         Ok(authors.first().copied().or_else(|| action.map(|author| self.position(author))))
     }
 
+    /// The position of an author with the present settings of the statement. No row names it.
+    pub(super) fn of_triggers(
+        &mut self,
+        stmt: &Statement,
+        table: &TableDesc,
+        event: TriggerEvent,
+    ) -> Result<Option<u32>> {
+        let privilege = match event {
+            TriggerEvent::Insert => Privileges::INSERT,
+            TriggerEvent::Update => Privileges::UPDATE,
+            TriggerEvent::Delete | TriggerEvent::Truncate => Privileges::DELETE,
+        };
+        let (authors, action) = self.of_statement(stmt, table, privilege)?;
+        Ok(authors.into_iter().next().or(action).map(|author| self.position(author)))
+    }
+
     pub(super) fn of_row(&self, table: &TableDesc, identity: &Values) -> Vec<u32> {
         self.by_row.get(&(table.id.0, identity.clone())).into_iter().flatten().copied().collect()
     }

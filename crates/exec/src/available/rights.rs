@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use meridian_catalog::{
     Authority, CatalogSnapshot, ColumnId, ObjectId, Part, Privileges, RoleId, TableDesc, TableId,
-    permission_denied,
+    TriggerEvent, permission_denied,
 };
 use meridian_datum::{Datum, Result, SqlError, SqlState};
 use meridian_plan::needs::{Need, Needs};
@@ -145,6 +145,20 @@ impl UsedRights {
     /// Notes that deferred triggers begin to run.
     pub(crate) fn note_deferred_triggers(&self, stmt: &Statement, is_end: bool) {
         self.steps.lock().note_deferred_triggers(stmt, is_end);
+    }
+
+    /// Runs the BEFORE triggers of the row that is written next, and notes the settings that they have found.
+    pub(crate) async fn note_firing<T>(
+        &self,
+        stmt: &Statement,
+        table: &TableDesc,
+        event: TriggerEvent,
+        triggers: impl Future<Output = Result<T>>,
+    ) -> Result<T> {
+        let author = self.authors.lock().of_triggers(stmt, table, event)?;
+        let result = triggers.await;
+        self.steps.lock().firing = author.map(|author| (table.id, event, author));
+        result
     }
 
     /// Notes the changes of BEFORE triggers to the row that is written next.

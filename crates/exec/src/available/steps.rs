@@ -139,6 +139,8 @@ pub(super) struct Steps {
     assigned: BTreeMap<TableId, Vec<usize>>,
     /// Those of the latest row that has passed BEFORE triggers: with its table, its key, and whether it is new.
     edits: Option<((TableId, Values, bool), Edits)>,
+    /// The author with the settings that the latest BEFORE triggers have found, which they may have changed since.
+    pub(super) firing: Option<(TableId, TriggerEvent, u32)>,
 }
 
 impl Steps {
@@ -200,6 +202,8 @@ impl Steps {
         let row = (table.id, last.key.clone(), event == TriggerEvent::Insert);
         let edits = self.edits.take().filter(|(of, _)| *of == row && event != TriggerEvent::Delete);
         last.edits = edits.map(|(_, edits)| edits);
+        let firing = self.firing.take().filter(|of| (of.0, of.1) == (table.id, event));
+        let author = firing.map(|of| of.2).or(author);
         let (all_wait, wait) = stmt.deferred.modes();
         let batch = Batch {
             table: table.id.0,

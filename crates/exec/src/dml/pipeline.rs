@@ -167,12 +167,20 @@ impl<'t, 'a> Pipeline<'t, 'a> {
             let tentative =
                 self.target.writer.stamping.as_deref().zip(self.target.ctx.stmt.deferred.used_rights());
             let given = tentative.and_then(|_| new.as_deref().cloned());
-            let Some(row) = Box::pin(self.fire(old, new.as_deref_mut().map(take))).await? else {
-                return Ok(false);
+            let triggers = Box::pin(self.fire(old, new.as_deref_mut().map(take)));
+            let (stmt, table) = (self.target.ctx.stmt, &self.target.plan.table);
+            let row = match tentative {
+                Some((_, used)) => Box::pin(used.note_firing(stmt, table, self.event, triggers)).await?,
+                None => triggers.await?,
             };
+            let Some(row) = row else { return Ok(false) };
             if let Some(((layout, used), given)) = tentative.zip(given) {
-                let table = (&*self.target.plan.table, layout);
-                used.note_edits(table, old.map(Vec::as_slice), [&given[..], &row[..]], &self.assigned);
+                used.note_edits(
+                    (table, layout),
+                    old.map(Vec::as_slice),
+                    [&given[..], &row[..]],
+                    &self.assigned,
+                );
             }
             if let Some(new) = new.as_deref_mut() {
                 *new = row;
