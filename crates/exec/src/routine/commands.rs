@@ -124,8 +124,11 @@ impl Commands {
     }
 
     pub(super) async fn ask(&self, name: &str, command: Command) -> Result<Outcome> {
-        let refused =
-            || SqlError::unsupported(format!("{name} in a function that an online schema change calls"));
+        let refused = || {
+            SqlError::unsupported(format!(
+                "{name} in a function that an online schema change or a merge of rows calls"
+            ))
+        };
         let (reply, answer) = oneshot::channel();
         {
             let mut state = self.state.lock();
