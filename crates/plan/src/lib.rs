@@ -65,7 +65,7 @@ pub use bind::assignment::{Coercion, plan_coercion, plan_json};
 pub use bind::available::{PlannedPolicies, plan_merge, plan_policies, plan_view_conditions};
 pub use bind::input::{named_type, plan_input_check};
 pub use bind::newer::{during_upgrade, until};
-pub use bind::stored::{index_reads, index_settings};
+pub use bind::stored::{check_reads, domain_check_reads, index_reads, index_settings, partition_key_reads};
 pub use bind::system_column::ctid_function;
 pub use bind::{Doubt, doubtful_definitions};
 pub use bind::{

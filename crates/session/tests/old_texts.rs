@@ -62,7 +62,8 @@ async fn doubtful_definitions_are_listed_and_can_be_dropped() {
     assert_eq!(
         run(&mut s, list).await,
         "[kind | name | setting]\ncheck | by_label | invalid\ncheck | by_order | DateStyle\n\
-         check | by_path | search_path\ncheck | by_zone | TimeZone\ndefault | n | guessed\nSELECT 5\n"
+         check | by_order | TimeZone\ncheck | by_path | search_path\ncheck | by_zone | TimeZone\n\
+         default | n | guessed\nSELECT 6\n"
     );
     for (name, _) in checks {
         run(&mut s, &format!("alter table t drop constraint {name}")).await;

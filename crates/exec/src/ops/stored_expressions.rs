@@ -1,8 +1,11 @@
 //! `meridian.stored_expressions()`: the database's definitions that depend on more than their rows, or are invalid.
 
-use meridian_catalog::{IndexSettings, quote_ident};
+use meridian_catalog::{IndexSettings, Object, quote_ident};
 use meridian_datum::{Datum, Result};
-use meridian_plan::{ContextReads, doubtful_definitions, generated_columns, index_reads};
+use meridian_plan::{
+    ContextReads, check_reads, domain_check_reads, doubtful_definitions, generated_columns, index_reads,
+    partition_key_reads,
+};
 
 use crate::context::Statement;
 use crate::table::follows_writer;
@@ -11,18 +14,10 @@ use crate::table::follows_writer;
 pub(super) fn rows(stmt: &Statement) -> Result<Vec<Vec<Datum>>> {
     let (catalog, defaults, mut rows) = (&stmt.catalog, IndexSettings::default(), Vec::new());
     let database = catalog.database(stmt.session.database()).map(|database| database.id);
-    for table in
-        catalog.tables().filter(|t| catalog.schema_by_id(t.schema).map(|schema| schema.database) == database)
-    {
-        stmt.cancel.check()?;
-        let relation = format!("{}.{}", quote_ident(catalog.schema_name(table)), quote_ident(&table.name));
-        let mut list = |kind: &str, name: &str, reads: ContextReads, stored: Option<&IndexSettings>| {
+    let mut list =
+        |relation: &str, kind: &str, name: &str, reads: ContextReads, stored: Option<&IndexSettings>| {
             let row = |setting: &str, values: [Datum; 2]| {
-                [relation.as_str(), kind, name, setting]
-                    .map(Datum::from)
-                    .into_iter()
-                    .chain(values)
-                    .collect::<Vec<_>>()
+                [relation, kind, name, setting].map(Datum::from).into_iter().chain(values).collect::<Vec<_>>()
             };
             for setting in reads.settings() {
                 let (stored, own) =
@@ -35,17 +30,39 @@ pub(super) fn rows(stmt: &Statement) -> Result<Vec<Vec<Datum>>> {
             }
             rows.extend(reads.is_unrepeatable().then(|| row("unrepeatable", [Datum::Null, Datum::Null])));
         };
+    for schema in catalog.schemas().filter(|schema| Some(schema.database) == database) {
+        let qualified = |name: &str| format!("{}.{}", quote_ident(&schema.name), quote_ident(name));
+        for object in catalog.objects_in(schema.id) {
+            let Object::Type(ty) = object else { continue };
+            let Some(domain) = ty.domain() else { continue };
+            stmt.cancel.check()?;
+            for check in &domain.checks {
+                let reads = domain_check_reads(catalog, object.head().id, &domain.base, &check.expr);
+                list(&qualified(&object.head().name), "check", &check.name, reads, None);
+            }
+        }
+    }
+    for table in
+        catalog.tables().filter(|t| catalog.schema_by_id(t.schema).map(|schema| schema.database) == database)
+    {
+        stmt.cancel.check()?;
+        let relation = format!("{}.{}", quote_ident(catalog.schema_name(table)), quote_ident(&table.name));
         for index in table.indexes.iter().filter(|index| !index.is_internal) {
             // An expression that can't be bound is among the doubts below.
             let reads = index_reads(catalog, table, index).unwrap_or_default();
-            list("index", &index.name, reads, Some(&index.settings));
+            list(&relation, "index", &index.name, reads, Some(&index.settings));
         }
         if let Ok(generated) = generated_columns(catalog, table) {
             for (at, value) in generated.iter().filter(|(at, _)| !table.columns[*at].is_virtual) {
                 let stored = (!follows_writer(table, *at)).then_some(&defaults);
-                list("column", &table.columns[*at].name, ContextReads::of([value]).heeded(catalog), stored);
+                let reads = ContextReads::of([value]).heeded(catalog);
+                list(&relation, "column", &table.columns[*at].name, reads, stored);
             }
         }
+        for check in &table.checks {
+            list(&relation, "check", &check.name, check_reads(catalog, table, &check.expr), None);
+        }
+        list(&relation, "partition key", &table.name, partition_key_reads(catalog, table), None);
     }
     let doubts = database.map(|database| doubtful_definitions(catalog, database, &|| stmt.cancel.check()));
     for doubt in doubts.transpose()?.into_iter().flatten() {

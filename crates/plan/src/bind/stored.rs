@@ -8,7 +8,7 @@
 //! PostgreSQL prints them.
 
 use meridian_catalog::{CatalogSnapshot, IndexDesc, IndexSettings, ObjectId, Sql, TableDesc, TableRef};
-use meridian_datum::{EvalContext, Result, SqlError, SqlState, TimeZone};
+use meridian_datum::{DataType, EvalContext, Result, SqlError, SqlState, TimeZone};
 use meridian_types::Gate;
 use sqlparser::ast;
 
@@ -182,6 +182,39 @@ pub fn index_reads(snapshot: &CatalogSnapshot, table: &TableDesc, index: &IndexD
         let predicate = index_predicate(snapshot, table, index)?;
         Ok(ContextReads::of(index_expressions(snapshot, table, index)?.iter().chain(&predicate)))
     })
+}
+
+/// The inputs of a table's check, besides the row. A text that can't be bound has none.
+pub fn check_reads(snapshot: &CatalogSnapshot, table: &TableRef, text: &str) -> ContextReads {
+    reads_of(snapshot, |b| b.table_condition(table, text))
+}
+
+/// Like [`check_reads`], for a check of the domain `home` over `base`.
+pub fn domain_check_reads(
+    snapshot: &CatalogSnapshot,
+    home: ObjectId,
+    base: &DataType,
+    text: &str,
+) -> ContextReads {
+    reads_of(snapshot, |b| b.load(text, Some(home), |b, e| b.value_condition(e, base)))
+}
+
+/// Like [`check_reads`], for the key by which a table is partitioned.
+pub fn partition_key_reads(snapshot: &CatalogSnapshot, table: &TableDesc) -> ContextReads {
+    let Some(partitioning) = &table.partitioning else { return ContextReads::default() };
+    let d = definition_of(snapshot, table);
+    let keys: Vec<Expr> =
+        partitioning.texts(table).iter().filter_map(|text| partition_key(snapshot, &d, text).ok()).collect();
+    ContextReads::of(&keys)
+}
+
+fn reads_of(snapshot: &CatalogSnapshot, bind: impl FnOnce(&mut Binder<'_>) -> Result<Expr>) -> ContextReads {
+    let eval = EvalContext::new(TimeZone::Utc, 0, 0);
+    let ctx = PlanContext::fixed(snapshot, &eval);
+    let mut binder = Binder::new(&ctx, "");
+    binder.keeps_calls = true;
+    let bound = crate::planner::contain(|| bind(&mut binder));
+    bound.map(|e| ContextReads::of([&binder.with_programs(e)])).unwrap_or_default()
 }
 
 /// The record of an index that a session builds. Older nodes compute all entries under the defaults.
