@@ -29,10 +29,27 @@ async fn the_script_leaves_sound_rows_alone() {
         CREATE TABLE tag_all PARTITION OF tag DEFAULT;
         CREATE UNIQUE INDEX ON tag (name COLLATE \"default\", part);
         INSERT INTO tag VALUES ('a', 'x'), ('A', 'x');
+        CREATE TABLE word (name text COLLATE caseless) PARTITION BY HASH (name);
+        CREATE TABLE word_0 PARTITION OF word FOR VALUES WITH (MODULUS 2, REMAINDER 0);
+        CREATE TABLE word_1 PARTITION OF word FOR VALUES WITH (MODULUS 2, REMAINDER 1);
+        INSERT INTO word SELECT 'A' || n FROM generate_series(1, 10) n;
+        CREATE DOMAIN positive AS int CHECK (VALUE > 0);
+        CREATE DOMAIN padded AS bpchar CHECK (octet_length(VALUE) = 3);
+        CREATE DOMAIN handler AS regproc;
+        CREATE DOMAIN markup AS xml;
+        CREATE TYPE item AS (n positive, label text);
+        CREATE FUNCTION label_of(item) RETURNS text IMMUTABLE RETURN $1.label;
+        CREATE CAST (item AS text) WITH FUNCTION label_of;
+        CREATE TABLE typed (a item, b padded, c handler, d markup, e positive[]);
+        INSERT INTO typed VALUES (ROW(1, 'one'), 'a  ', 'abs(int)'::regprocedure::oid, 'a<b/>', '{1,NULL}'),
+            (NULL, NULL, NULL, NULL, NULL);
         CREATE TABLE draft (title text);
         INSERT INTO draft VALUES (NULL)";
     client.batch_execute(keys).await.unwrap();
     client.batch_execute("ALTER TABLE draft ADD NOT NULL title NOT VALID").await.unwrap();
+    for setting in ["array_nulls = off", "xmloption = document"] {
+        client.batch_execute(&format!("ALTER DATABASE defaultdb SET {setting}")).await.unwrap();
+    }
     assert_eq!(survey(&url), (Some(0), String::new()));
 
     let local_day = "SET TimeZone = 'Asia/Tokyo';
@@ -43,11 +60,108 @@ async fn the_script_leaves_sound_rows_alone() {
         SET DateStyle = 'SQL, DMY';
         CREATE TABLE form (day date, printed text, CHECK (day::text = printed), CHECK (day = printed::date));
         INSERT INTO form VALUES ('2020-01-02', '02/01/2020');
+        CREATE TABLE code (day date, printed text, CHECK (printed = 'x' || day));
+        INSERT INTO code VALUES ('2020-01-02', 'x02/01/2020');
+        CREATE DOMAIN morning AS float8 CHECK (extract(hour FROM to_timestamp(VALUE)) = 9);
+        CREATE TABLE epoch (a morning, b timestamp CHECK (extract(hour FROM b AT TIME ZONE 'UTC') = 9));
+        INSERT INTO epoch VALUES (0, '2020-01-01');
+        SET default_text_search_config = simple;
+        CREATE TABLE note (body text, words tsvector CHECK (words = to_tsvector(body)));
+        INSERT INTO note VALUES ('the cats', to_tsvector('the cats'));
+        CREATE TABLE watch (relation regclass CHECK (relation::text = 'note'));
+        INSERT INTO watch VALUES ('note');
+        CREATE FUNCTION day_of(timestamptz) RETURNS date IMMUTABLE RETURN $1::date;
+        CREATE TABLE log (at timestamptz) PARTITION BY LIST (day_of(at));
+        CREATE TABLE log_2 PARTITION OF log FOR VALUES IN ('2020-01-02');
+        INSERT INTO log VALUES ('2020-01-02 01:00');
+        CREATE TABLE slot (at timetz PRIMARY KEY);
+        CREATE TABLE booking (at time REFERENCES slot);
+        INSERT INTO slot VALUES ('01:00');
+        INSERT INTO booking VALUES ('01:00');
         RESET DateStyle";
     client.batch_execute(local_day).await.unwrap();
+    let outdated_key = "CREATE TYPE step AS ENUM ('0');
+        CREATE FUNCTION share(int) RETURNS int IMMUTABLE LANGUAGE plpgsql
+            AS 'BEGIN RETURN $1 / cardinality(enum_range(NULL::public.step)); END';
+        CREATE TABLE lot (n int, id int GENERATED ALWAYS AS (share(n)) STORED PRIMARY KEY);
+        CREATE TABLE bid (lot int REFERENCES lot ON UPDATE CASCADE);
+        INSERT INTO lot VALUES (8);
+        INSERT INTO bid VALUES (8)";
+    client.batch_execute(outdated_key).await.unwrap();
+    client.batch_execute("ALTER TYPE step ADD VALUE '1'").await.unwrap();
     let (status, script) = survey(&url);
     assert_eq!(status, Some(2), "{script}");
     assert!(script.lines().all(|line| line.is_empty() || line.starts_with("--")), "{script}");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn each_removed_row_is_set_aside_in_full() {
+    let cluster = Cluster::start(ClusterKind::Demo, "damage-aside").await;
+    let url = cluster.url(0);
+    let client = connect(&url).await.unwrap();
+    for statement in [
+        "CREATE TYPE step AS ENUM ('0')",
+        "CREATE FUNCTION share(int) RETURNS int IMMUTABLE LANGUAGE plpgsql
+            AS 'BEGIN RETURN $1 / cardinality(enum_range(NULL::public.step)); END'",
+        "CREATE DOMAIN part AS float8 CHECK (VALUE * 3 = 1 OR share(VALUE::int) > 0)",
+        "CREATE TABLE shop (id int PRIMARY KEY, part part, rest float8 DEFAULT 2 / 3.0)",
+        "INSERT INTO shop VALUES (1, 1), (2, 1 / 3.0)",
+        "CREATE TABLE cart (id int, n int, PRIMARY KEY (id, n)) INTERLEAVE IN PARENT shop ON DELETE CASCADE",
+        "INSERT INTO cart VALUES (1, 1), (2, 1)",
+        "CREATE TABLE line (id int, n int, k int, PRIMARY KEY (id, n, k))
+            INTERLEAVE IN PARENT cart ON DELETE CASCADE",
+        "INSERT INTO line VALUES (1, 1, 1), (2, 1, 1)",
+        "CREATE DOMAIN given AS int CHECK (VALUE IS NOT NULL)",
+        "CREATE TABLE gap AS SELECT (SELECT 1::given WHERE false) AS absent",
+        "ALTER TYPE step ADD VALUE '1'",
+        "SET extra_float_digits = -2",
+    ] {
+        client.batch_execute(statement).await.unwrap();
+    }
+
+    let (status, script) = survey(&url);
+    assert_eq!(status, Some(1), "{script}");
+    for mend in script.split_once('\n').unwrap().1.split_terminator("\n\n") {
+        client.batch_execute(mend).await.unwrap();
+    }
+    assert_eq!(survey(&url), (Some(0), String::new()));
+    let aside = "SELECT string_agg(content::text, ' ' ORDER BY relation) FROM set_aside.rows";
+    assert_eq!(
+        client.query_one(aside, &[]).await.unwrap().get::<_, String>(0),
+        concat!(
+            r#"{"n": 1, "id": 1} {"absent": null} {"k": 1, "n": 1, "id": 1} "#,
+            r#"{"id": 1, "part": 1, "rest": 0.6666666666666666}"#
+        )
+    );
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_moved_row_keeps_its_region() {
+    let cluster = Cluster::start(ClusterKind::World, "damage-region").await;
+    let url = cluster.url(0);
+    let client = connect(&url).await.unwrap();
+    for statement in [
+        "ALTER DATABASE defaultdb SET PRIMARY REGION \"us-east\"",
+        "ALTER DATABASE defaultdb ADD REGION \"europe-west\"",
+        "CREATE TYPE step AS ENUM ('0')",
+        "CREATE FUNCTION share(int) RETURNS int IMMUTABLE LANGUAGE plpgsql
+            AS 'BEGIN RETURN $1 / cardinality(enum_range(NULL::public.step)); END'",
+        "CREATE TABLE lot (n int) PARTITION BY LIST (share(n)) LOCALITY REGIONAL BY ROW",
+        "CREATE TABLE lot_2 PARTITION OF lot FOR VALUES IN (2)",
+        "CREATE TABLE lot_4 PARTITION OF lot FOR VALUES IN (4)",
+        "INSERT INTO lot (n, meridian_region) VALUES (4, 'europe-west')",
+        "ALTER TYPE step ADD VALUE '1'",
+    ] {
+        client.batch_execute(statement).await.unwrap();
+    }
+
+    let (status, script) = survey(&url);
+    assert_eq!(status, Some(1), "{script}");
+    for mend in script.split_once('\n').unwrap().1.split_terminator("\n\n") {
+        client.batch_execute(mend).await.unwrap();
+    }
+    let moved = client.query_one("SELECT meridian_region::text FROM public.lot_2", &[]).await.unwrap();
+    assert_eq!(moved.get::<_, String>(0), "europe-west");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

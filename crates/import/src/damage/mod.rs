@@ -27,6 +27,9 @@ use session::{Refusal, Session};
 const MISTYPED: &str = "XX001";
 const DISAGREES: &str = "XX002";
 
+/// The settings under which printed expressions and values are read back, in the command and in the script.
+const INPUT: &str = "SET standard_conforming_strings = on; SET array_nulls = on; SET xmloption = content;";
+
 /// A damaged table is read without its indexes.
 const WITHOUT_INDEXES: &str = "SET LOCAL enable_indexscan = off; SET LOCAL enable_indexonlyscan = off; SET LOCAL enable_bitmapscan = off;\n";
 
@@ -57,7 +60,7 @@ struct Rule {
     what: String,
     /// True for a row that breaks the rule.
     condition: String,
-    /// Empty if a sound row can come to break the rule.
+    /// Empty if a sound row can come to break the rule, or would lose its parent.
     mend: String,
     owner: String,
 }
@@ -288,7 +291,7 @@ impl Survey<'_> {
             Ok(count) if rule.mend.is_empty() => self.report.unchecked(
                 &rows_of(rule),
                 &format!(
-                    "{count} do so now, but that may depend on the time or the session. To see them:\n\
+                    "{count} do so now, but that may depend on the time or the session, or they may have children. To see them:\n\
                     SELECT * FROM {} WHERE {};",
                     rule.source, rule.condition
                 ),

@@ -13,6 +13,11 @@ WITH rel AS (
         array_position(k.conkey, attnum) AS key_part
     FROM rel JOIN pg_attribute ON attrelid = rel.oid AND attnum > 0 AND NOT attisdropped
         LEFT JOIN pg_constraint k ON k.conrelid = rel.oid AND k.contype = 'p'
+    UNION ALL
+    -- The catalog omits the hidden column. Without it, all rows would move into this node's region.
+    SELECT 32767::int2, 'meridian_region', 'meridian_region', 'text'::regtype, true, NULL
+    FROM rel JOIN meridian.localities l ON format('%I.%I', l.schema_name, l.table_name) = rel.name
+    WHERE l.locality = 'REGIONAL BY ROW'
 ), locator AS (
     SELECT name, key_part FROM col WHERE key_part IS NOT NULL
     UNION ALL SELECT 'ctid', 1 WHERE NOT EXISTS (SELECT FROM col WHERE key_part IS NOT NULL)

@@ -1,11 +1,14 @@
 //! Prints the findings as a script for psql.
 
-use super::acting_as;
+use super::{INPUT, acting_as};
 use crate::sql::ident;
 
 /// The script's statements need the settings under which the command has printed and tried them.
-const SETTINGS: &str = "SET client_encoding = 'UTF8'; SET standard_conforming_strings = on; \
-    SET search_path = ''; SET row_security = off;";
+const SETTINGS: &str = "SET client_encoding = 'UTF8'; SET search_path = ''; SET row_security = off;";
+
+/// The formats of the command's connection, whose texts lose nothing. Definitions keep those of `psql`.
+const FORMATS: &str =
+    "SET LOCAL DateStyle = ISO; SET LOCAL IntervalStyle = postgres; SET LOCAL extra_float_digits = 3;";
 
 /// Comes before the first statement that changes rows in a database.
 const SET_ASIDE: &str = "CREATE SCHEMA IF NOT EXISTS set_aside;\n\
@@ -63,7 +66,7 @@ impl Report {
             println!("{SET_ASIDE}\n");
         }
         let mut script = format!(
-            "BEGIN;\nSET LOCAL session_replication_role = replica;\n{}{mend}\nCOMMIT;",
+            "BEGIN;\nSET LOCAL session_replication_role = replica;\n{FORMATS}\n{}{mend}\nCOMMIT;",
             acting_as(owner)
         );
         if !owner.is_empty() {
@@ -89,7 +92,7 @@ impl Report {
     fn connect(&mut self) {
         if !std::mem::replace(&mut self.is_connected, true) {
             println!("\\connect -reuse-previous=on postgresql:///{}", percent_encoded(&self.database));
-            println!("{SETTINGS}\n");
+            println!("{SETTINGS}\n{INPUT}\n");
         }
     }
 }

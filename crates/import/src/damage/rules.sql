@@ -7,13 +7,15 @@ WITH RECURSIVE rel AS (
     SELECT rel.oid, rel.relkind, rel.name, rel.source, a.attnum, a.attname, a.attnotnull, a.attgenerated, a.atttypid,
         a.atttypmod, a.attcollation, format_type(a.atttypid, a.atttypmod) AS type
     FROM rel JOIN pg_attribute a ON a.attrelid = rel.oid AND a.attnum > 0 AND NOT a.attisdropped
+), listed AS (
+    SELECT * FROM meridian.stored_expressions()
 ), index_part AS (
     SELECT i.indexrelid, n, format('(%s)', pg_get_indexdef(i.indexrelid, n, false))
         || coalesce(' COLLATE ' || nullif(i.indcollation[n - 1], 0)::regcollation::text, '') AS expr
     FROM rel JOIN pg_index i ON i.indrelid = rel.oid AND (i.indisunique OR i.indisexclusion) AND i.indisvalid
         JOIN pg_class c ON c.oid = i.indexrelid, generate_series(1, i.indnkeyatts::int) n
     -- An index that reads settings has its own, so this session would compute other keys.
-    WHERE (rel.name, c.relname::text) NOT IN (SELECT s.relation, s.name FROM meridian.stored_expressions() s WHERE s.kind = 'index')
+    WHERE (rel.name, c.relname::text) NOT IN (SELECT s.relation, s.name FROM listed s WHERE s.kind = 'index')
 ), op AS (
     SELECT o.oid, format('OPERATOR(%s.%s)', oprnamespace::regnamespace, oprname) AS name,
         CASE WHEN t.typtype <> 'p' THEN t.oid END AS right_type
@@ -29,13 +31,16 @@ WITH RECURSIVE rel AS (
         UNION ALL SELECT rngtypid, rngsubtype FROM pg_range
         UNION ALL SELECT rngmultitypid, rngsubtype FROM pg_range
     ) next (oid, part) ON next.oid = nested.part AND next.part <> 0
+), zoned AS (
+    SELECT whole FROM nested WHERE part IN ('timestamptz'::regtype, 'timetz'::regtype)
 ), timed AS (
-    -- The checks that read times, and whether one of these is an instant.
+    -- The checks that read times or the names of objects, and whether one of these is an instant.
     SELECT k.oid, bool_or(part = 'timestamptz'::regtype) AS is_zoned
     FROM (SELECT oid, contypid FROM pg_constraint WHERE contype = 'c'
         UNION ALL SELECT k.oid, atttypid FROM pg_constraint k
             JOIN col ON col.oid = conrelid AND (attnum = ANY (conkey) OR 0 = ANY (conkey)) WHERE contype = 'c') k (oid, type)
-        JOIN nested ON whole = k.type JOIN pg_type t ON t.oid = part AND t.typcategory IN ('D', 'T')
+        JOIN nested ON whole = k.type JOIN pg_type t ON t.oid = part
+            AND (t.typcategory IN ('D', 'T') OR t.oid < 16384 AND t.typname ~ '^reg')
     GROUP BY k.oid
 ), changeable AS (
     -- Checks that may read the clock, the session or other rows. A sound row can fail them later.
@@ -43,11 +48,36 @@ WITH RECURSIVE rel AS (
     FROM pg_constraint k LEFT JOIN timed USING (oid), pg_get_constraintdef(k.oid) def
     WHERE contype = 'c' AND k.oid >= 16384 AND (def ~ '\m(CURRENT_|LOCALTIME|SESSION_USER|SYSTEM_USER|USER\M|with time zone)'
         OR is_zoned OR def ~ '\mage\('
-        -- The text of a time depends on the session's formats.
+        OR (coalesce(nullif(conrelid, 0)::regclass::text, contypid::regtype::text), conname::text)
+            IN (SELECT s.relation, s.name FROM listed s WHERE s.kind = 'check')
+        -- The text of a time depends on the session's formats, and that of a name on its path.
         OR def ~ '\)::(date|time|interval)' OR timed.oid IS NOT NULL AND def ~ '\)::(text|character|bpchar)'
         OR EXISTS (SELECT FROM regexp_matches(def, '("(?:[^"]|"")+"|[\w$]+)\(', 'g') called
             JOIN pg_proc p ON quote_ident(proname) = called[1] GROUP BY proname
             HAVING bool_and(provolatile <> 'i') OR bool_or(provolatile <> 'i' AND p.oid >= 16384)))
+), referenced AS (
+    -- The columns that foreign keys refer to, with their children's modifier. A new value there would leave orphans.
+    SELECT coalesce(tree.relid::oid, confrelid) AS oid, its.attname, own.atttypmod AS child_modifier
+    FROM pg_constraint k CROSS JOIN generate_subscripts(confkey, 1) n
+        JOIN col its ON its.oid = confrelid AND its.attnum = confkey[n]
+        JOIN col own ON own.oid = conrelid AND own.attnum = conkey[n]
+        LEFT JOIN LATERAL pg_partition_tree(confrelid) tree ON true
+    WHERE contype = 'f'
+), primary_key AS (
+    SELECT conrelid AS oid, conkey, array_agg(quote_ident(attname) ORDER BY array_position(conkey, attnum)) AS names
+    FROM pg_constraint JOIN col ON col.oid = conrelid AND attnum = ANY (conkey)
+    WHERE contype = 'p' AND relkind = 'r' GROUP BY conrelid, conkey
+), nest AS (
+    -- The rows of a nested table go with their parent even for a replica. The catalog shows only a key of this form.
+    SELECT DISTINCT confrelid AS parent, conrelid AS child
+    FROM pg_constraint k JOIN primary_key own ON own.oid = conrelid JOIN primary_key its ON its.oid = confrelid
+    WHERE contype = 'f' AND confdeltype = 'c' AND convalidated AND confkey = its.conkey
+        AND k.conkey = own.conkey[:cardinality(confkey)] AND its.names = own.names[:cardinality(confkey)]
+), beneath (oid, child, path) AS (
+    SELECT parent, child, ARRAY[parent, child] FROM nest WHERE parent <> child
+    UNION ALL
+    SELECT oid, nest.child, path || nest.child FROM beneath JOIN nest ON nest.parent = beneath.child
+    WHERE nest.child <> ALL (path)
 ), rule (oid, parent, scope, what, condition, mend) AS (
     -- The planner answers IS NULL from the definition.
     SELECT col.oid, 0::oid, 'row', format('have NULL in the NOT NULL column %I', attname),
@@ -62,26 +92,34 @@ WITH RECURSIVE rel AS (
                 THEN format('pg_catalog.char_length(%I) > %s', attname, atttypmod - 4)
             WHEN atttypid = 'numeric'::regtype THEN format('pg_catalog.abs(%I) >= 1e%s AND %1$I <> ''NaN''', attname,
                 ((atttypmod - 4) >> 16) - ((((atttypmod - 4) & 2047) # 1024) - 1024))
-            ELSE format('NOT pg_catalog.pg_input_is_valid(%I::text, %L)', attname, type) END,
+            -- A cast to `text` may be a user's, or cut blanks. A NULL can only be tried within an array.
+            ELSE format('NOT CASE WHEN pg_catalog.num_nulls(%I) = 0 '
+                'THEN pg_catalog.pg_input_is_valid(pg_catalog.concat(%1$I), %L) ELSE %s END', attname, type,
+                CASE WHEN t.typtype = 'd' AND t.typarray <> 0 AND NOT t.typnotnull
+                    THEN format('pg_catalog.pg_input_is_valid(''{NULL}'', %L)', type || '[]') ELSE 'true' END) END,
         CASE WHEN t.oid IN (SELECT whole FROM nested JOIN changeable ON contypid = part) THEN '' END
     FROM col JOIN pg_type t ON t.oid = atttypid
     WHERE relkind = 'r' AND (atttypmod >= 0 AND t.typcategory IN ('S', 'N', 'V', 'A')
             OR t.oid IN (SELECT whole FROM nested JOIN pg_type d ON d.oid = part AND d.typtype = 'd'))
         AND t.oid NOT IN (SELECT whole FROM nested JOIN pg_constraint ON contypid = part AND NOT convalidated)
+        -- The name of an overloaded function or operator can't be read back.
+        AND t.oid NOT IN (SELECT whole FROM nested WHERE part IN ('regproc'::regtype, 'regoper'::regtype))
     UNION ALL
     SELECT oid, 0, 'row', format('have more digits in %I than %s allows', attname, type), condition,
-        format('UPDATE %s SET %I = %s WHERE %s;', source, attname, rounded, condition)
+        CASE WHEN EXISTS (SELECT FROM referenced r WHERE (r.oid, r.attname) = (col.oid, col.attname) AND child_modifier <> atttypmod)
+            THEN '' ELSE format('UPDATE %s SET %I = %s WHERE %s;', source, attname, rounded, condition) END
     FROM col, format('pg_catalog.round(%I, %s)', attname, (((atttypmod - 4) & 2047) # 1024) - 1024) rounded,
         format('%I <> %s', attname, rounded) condition
     WHERE relkind = 'r' AND atttypid = 'numeric'::regtype AND atttypmod >= 0 AND attgenerated = ''
     UNION ALL
     -- A column that reads settings can't be compared in this session. The version is normally the database's.
     SELECT col.oid, 0, 'row', format('have an outdated value in the generated column %I', attname), condition,
-        format('UPDATE %s SET %I = DEFAULT WHERE %s;', source, attname, condition)
+        CASE WHEN (col.oid, attname) IN (SELECT r.oid, r.attname FROM referenced r)
+            THEN '' ELSE format('UPDATE %s SET %I = DEFAULT WHERE %s;', source, attname, condition) END
     FROM col JOIN pg_attrdef e ON e.adrelid = col.oid AND e.adnum = attnum,
         format('%I::text IS DISTINCT FROM (%s)::%s::text', attname, pg_get_expr(e.adbin, e.adrelid), type) condition
     WHERE relkind = 'r' AND attgenerated = 's' AND (name, attname::text) NOT IN (
-        SELECT s.relation, s.name FROM meridian.stored_expressions() s WHERE s.kind = 'column' AND s.setting <> 'postgres_version')
+        SELECT s.relation, s.name FROM listed s WHERE s.kind = 'column' AND s.setting <> 'postgres_version')
     UNION ALL
     SELECT rel.oid, 0, 'row', format('violate the check %I', k.conname),
         format('(%s) IS FALSE', pg_get_expr(k.conbin, k.conrelid)), CASE WHEN k.oid IN (SELECT oid FROM changeable) THEN '' END
@@ -91,16 +129,24 @@ WITH RECURSIVE rel AS (
         AND NOT EXISTS (SELECT FROM pg_constraint own WHERE own.conrelid = h.inhrelid AND own.conname = k.conname))
     UNION ALL
     SELECT rel.oid, 0, 'row', 'belong to another partition', condition,
-        format(E'WITH gone AS (DELETE FROM %s WHERE %s RETURNING *),\n'
-            'saved AS (INSERT INTO set_aside.rows SELECT %L, ''moved'', pg_catalog.to_jsonb(gone.*) FROM gone)\n'
-            'INSERT INTO %s (%s) OVERRIDING SYSTEM VALUE SELECT %5$s FROM gone%s;',
+        CASE WHEN EXISTS (SELECT FROM pg_partition_ancestors(rel.oid) a (relid)
+            WHERE a.relid::text IN (SELECT s.relation FROM listed s WHERE s.kind = 'partition key')) THEN '' ELSE
+        format(E'WITH gone AS (DELETE FROM %s WHERE %s RETURNING *%7$s),\n'
+            'saved AS (INSERT INTO set_aside.rows SELECT %3$L, ''moved'', pg_catalog.to_jsonb(gone.*) FROM gone)\n'
+            'INSERT INTO %s (%s%7$s) OVERRIDING SYSTEM VALUE SELECT %5$s%7$s FROM gone%6$s;',
             source, condition, name, pg_partition_root(rel.oid),
             (SELECT string_agg(quote_ident(attname), ', ' ORDER BY attnum) FROM pg_attribute
              WHERE attrelid = rel.oid AND attnum > 0 AND NOT attisdropped AND attgenerated = ''),
             CASE WHEN NOT EXISTS (SELECT FROM pg_index i WHERE i.indrelid = rel.oid AND NOT i.indimmediate)
-                THEN ' ON CONFLICT DO NOTHING' END)
+                THEN ' ON CONFLICT DO NOTHING' END,
+            (SELECT ', meridian_region' FROM meridian.localities l WHERE l.locality = 'REGIONAL BY ROW'
+                AND format('%I.%I', l.schema_name, l.table_name) = pg_partition_root(rel.oid)::text)) END
     FROM rel, pg_get_partition_constraintdef(rel.oid) bound, format('(%s) IS FALSE', bound) condition
     WHERE relkind = 'r' AND bound IS NOT NULL
+        -- `satisfies_hash_partition` hashes the bytes of a text, whatever its collation.
+        AND NOT EXISTS (SELECT FROM pg_partition_ancestors(rel.oid) a (relid)
+            JOIN pg_partitioned_table p ON p.partrelid = a.relid AND p.partstrat = 'h'
+            JOIN pg_collation c ON c.oid = ANY (p.partcollation) AND NOT c.collisdeterministic)
     UNION ALL
     SELECT col.oid, 0, CASE relkind WHEN 'r' THEN 'row' ELSE 'table' END,
         format('have a value in %I that the sequence %s will give again', attname, s.seqrelid::regclass), condition,
@@ -154,8 +200,8 @@ WITH RECURSIVE rel AS (
             -- Several parents may cover a period together.
             min(format(' HAVING %s.%I OPERATOR(pg_catalog.<@) pg_catalog.range_agg("its parent".%I)',
                 rel.name, own.attname, its.attname)) FILTER (WHERE is_period)),
-        -- A `timestamptz` equals another kind of time only in some zones.
-        CASE WHEN bool_or((own.atttypid = 'timestamptz'::regtype) <> (its.atttypid = 'timestamptz'::regtype)) THEN '' END
+        -- A time with a zone equals one without only in some zones.
+        CASE WHEN bool_or((own.atttypid IN (TABLE zoned)) <> (its.atttypid IN (TABLE zoned))) THEN '' END
     FROM rel JOIN pg_constraint k ON k.conrelid = rel.oid AND k.contype = 'f' AND k.convalidated AND k.conparentid = 0
         JOIN rel parent ON parent.oid = k.confrelid CROSS JOIN generate_subscripts(k.conkey, 1) n
         JOIN col own ON own.oid = rel.oid AND own.attnum = k.conkey[n]
@@ -166,9 +212,15 @@ WITH RECURSIVE rel AS (
     GROUP BY rel.oid, rel.name, parent.oid, parent.name, parent.source, k.conname, k.confmatchtype
 )
 SELECT rel.oid, parent, scope, name, source, what, condition,
-    coalesce(mend, format(E'WITH gone AS (DELETE FROM %s WHERE %s RETURNING *)\n'
-        'INSERT INTO set_aside.rows SELECT %L, %L, pg_catalog.to_jsonb(gone.*) FROM gone;', source, condition, name, what)),
+    coalesce(mend, concat(
+        (SELECT string_agg(format(removal || E'\n', 'ONLY ' || child::regclass::text,
+                format('(%s) IN (SELECT %1$s FROM %s WHERE %s)', array_to_string(names, ', '), source, condition),
+                child::regclass, 'go with their parent'), '' ORDER BY cardinality(path) DESC, child)
+         FROM beneath b JOIN primary_key USING (oid) WHERE b.oid = rel.oid),
+        format(removal, source, condition, name, what))),
     (SELECT rolname FROM pg_roles WHERE pg_roles.oid = relowner AND NOT rolsuper)
-FROM rule JOIN rel USING (oid)
+FROM rule JOIN rel USING (oid),
+    concat(E'WITH gone AS (DELETE FROM %s WHERE %s RETURNING *)\n'
+        'INSERT INTO set_aside.rows SELECT %L, %L, pg_catalog.to_jsonb(gone.*) FROM gone;') removal
 -- Invalid rows go first, because they fail an update.
 ORDER BY name, mend IS NOT NULL, what

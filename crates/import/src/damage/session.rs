@@ -5,13 +5,13 @@ use std::time::{Duration, Instant};
 
 use meridian_publisher::{Connection, PublisherError, Target};
 
-use super::acting_as;
+use super::{INPUT, acting_as};
 use crate::error::{ImportError, Result};
 
 /// Overrides what the database or the role may have set. With an empty path, the catalog prints each name with its schema,
 /// and no role's function can pass for a built-in one.
 const SETTINGS: &str = "SET default_transaction_read_only = on; SET search_path = ''; SET row_security = off; \
-    SET standard_conforming_strings = on; SET quote_all_identifiers = off; SET read_staleness = 'strong'; \
+    SET quote_all_identifiers = off; SET read_staleness = 'strong'; \
     SET statement_timeout = 0; SET transaction_timeout = 0; SET idle_session_timeout = 0";
 
 /// The interval between signs of life during a long statement.
@@ -37,7 +37,7 @@ impl Session {
     pub(super) async fn open(address: &Target) -> Result<Session> {
         let address = Target { application: Some("meridian upgrade damage".to_owned()), ..address.clone() };
         let mut session = Session(Connection::open(&address, false).await.map_err(failed)?);
-        session.list::<1>(SETTINGS).await?;
+        session.list::<1>(&format!("{INPUT} {SETTINGS}")).await?;
         Ok(session)
     }
 
