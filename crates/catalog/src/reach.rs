@@ -67,6 +67,11 @@ impl Reach {
         self.is_dynamic
     }
 
+    /// `true` if a volatile routine on the way has a statement that writes, or one is put together at run time.
+    pub fn leads_to_write(&self) -> bool {
+        self.has_writes || self.is_volatile && self.is_dynamic
+    }
+
     /// `true` if the routine neither writes nor returns to a savepoint.
     pub fn only_reads(&self) -> bool {
         !self.is_dynamic && !self.changes_transaction && (!self.is_volatile || self.tables.is_empty())

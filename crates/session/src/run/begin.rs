@@ -168,7 +168,7 @@ impl Session {
     /// `true` for a routine that may lead to a write. Even a stable one may call a volatile one.
     fn may_call_writer(&self, id: ObjectId) -> bool {
         let catalog = self.snapshot();
-        matches!(catalog.object(id), Some(Object::Routine(_))) && !catalog.reach(id).only_reads()
+        matches!(catalog.object(id), Some(Object::Routine(_))) && catalog.reach(id).leads_to_write()
     }
 
     /// Checks access mode and privileges, and begins the store's transaction if needed.
