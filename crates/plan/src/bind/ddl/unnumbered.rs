@@ -24,8 +24,19 @@ pub(super) fn mentions(text: &str, word: &str) -> bool {
 /// `true` if a stored expression selects a field of this name.
 fn selects_field(text: &str, name: &str) -> bool {
     let field = format!(".{}", meridian_catalog::quote_ident(name));
-    text.match_indices(&field)
-        .any(|(at, _)| ends_with_value(&text[..at]) && !text[at + field.len()..].starts_with(is_letter))
+    text.match_indices(&field).any(|(at, _)| {
+        let (before, after) = (&text[..at], &text[at + field.len()..]);
+        ends_with_value(before) && !after.starts_with(is_letter) && !ends_in_string(before)
+    })
+}
+
+/// `true` if a text ends within a string constant. A JSON path or a pattern there may look like a field.
+fn ends_in_string(text: &str) -> bool {
+    let open = text.chars().fold(None, |open: Option<char>, c| match open {
+        None => Some(c).filter(|c| matches!(c, '\'' | '"')),
+        Some(quote) => Some(quote).filter(|quote| *quote != c),
+    });
+    open == Some('\'')
 }
 
 /// `true` if a text ends with `(x)`, `x[1]` or a field of these, and not with the name of a table or a schema.
