@@ -80,7 +80,7 @@ impl Guard {
         let mut env = Environment { deferred: Deferred::default(), ..self.environment(stmt) };
         let inputs = self.observe(&mut env, Watched::Settings);
         let mut own = Box::new(Statement::new(stmt.planned.clone(), env).as_role(self.user()));
-        // A statement with a turn finds no triggers, so those of other tables do not fire.
+        // A statement with a turn finds triggers only within another trigger.
         let triggers = Triggers::of(&own, table)?;
         own.turn.clone_from(&stmt.turn);
         Some(Caller { stmt: own, table: table.clone(), triggers, inputs })

@@ -88,10 +88,13 @@ impl Triggers {
         is_wanted: impl Fn(&TriggerDesc) -> bool,
     ) -> Option<Triggers> {
         let all = stmt.catalog.triggers(table);
-        // A merged write has the effects of its triggers already.
-        if all.is_empty() || stmt.turn.is_some() {
+        // A merged write has the effects of its triggers already. A rehearsed trigger's own writes may need theirs.
+        let is_at_turn = stmt.turn.is_some();
+        if all.is_empty() || is_at_turn && stmt.trigger_depth == 0 {
             return None;
         }
+        // A deferred call would outlast the rehearsed rows that it is about.
+        let is_wanted = |t: &TriggerDesc| is_wanted(t) && !(is_at_turn && t.constraint.is_some());
         let is_replica = stmt.session.is_replica();
         let profile = stmt.session.profile();
         if profile.imports_rows {
