@@ -49,6 +49,10 @@ pub struct Reach {
     notifies: bool,
     /// One of the routines looks at the values that its session has drawn, or changes a counter or a setting.
     pub shares_session_state: bool,
+    /// The settings that the routines read by a constant name, in lower case.
+    pub settings: BTreeSet<String>,
+    /// One of the routines asks for the current role, and does not run as its owner.
+    pub asks_role: bool,
 }
 
 impl Reach {
@@ -65,11 +69,6 @@ impl Reach {
     /// `true` if others may be named at run time.
     pub fn is_dynamic(&self) -> bool {
         self.is_dynamic
-    }
-
-    /// `true` if a volatile routine on the way has a statement that writes, or one is put together at run time.
-    pub fn leads_to_write(&self) -> bool {
-        self.has_writes || self.is_volatile && self.is_dynamic
     }
 
     /// `true` if the routine neither writes nor returns to a savepoint.
@@ -173,6 +172,23 @@ fn changes_settings(body: &str) -> bool {
         after.starts_with(|c: char| c.is_whitespace() || c == '"')
             && (precedes_statement(before) || is_dynamic && before.ends_with(['\'', '$']))
     })
+}
+
+/// The constant names that a body passes to `current_setting`.
+fn settings_read(body: &str) -> Vec<String> {
+    let body = body.to_ascii_lowercase();
+    let names = body.split("current_setting").skip(1).filter_map(|rest| {
+        let argument = rest.trim_start_matches(|c: char| c == '(' || c.is_whitespace());
+        // Within the text of an EXECUTE, a quote stands twice.
+        argument.strip_prefix('\'')?.trim_start_matches('\'').split_once('\'')
+    });
+    names.map(|(name, _)| name.to_owned()).collect()
+}
+
+/// `true` if a body names the current role.
+fn asks_role(body: &str) -> bool {
+    let words = words_of_statements(body);
+    words.iter().any(|word| matches!(word.as_str(), "current_user" | "current_role" | "pg_has_role"))
 }
 
 /// `true` if a statement may follow this code, which ends in no space.
@@ -315,6 +331,8 @@ impl CatalogSnapshot {
                 routine.volatility == RoutineVolatility::Volatile && has_writes(&routine.body);
             reach.notifies |= notifies(&routine.body);
             reach.shares_session_state |= changes_settings(&routine.body);
+            reach.settings.extend(settings_read(&routine.body));
+            reach.asks_role |= !routine.is_definer && asks_role(&routine.body);
             self.note_names(&routine.body, &mut reach, &mut open);
         }
         reach

@@ -3,6 +3,7 @@
 //! | reader | sees | reads through |
 //! |---|---|---|
 //! | operators, subqueries, stable functions | the writes from before the statement | [`Statement::rows`] |
+//! | a cursor | the writes from before its declaration | [`Statement::rows`] |
 //! | each statement of volatile code | the writes from before that statement | its own [`Statement::rows`] |
 //! | constraints and referential actions | all writes | [`Statement::written`] |
 
@@ -31,6 +32,8 @@ shortcut! {
 struct OpenSight {
     txn: Arc<dyn KvTxn>,
     sight: Sight,
+    /// The plan keeps it when it begins to run.
+    is_early: bool,
 }
 
 impl Drop for OpenSight {
@@ -120,14 +123,25 @@ impl Statement {
 
     /// Hides all further writes from the statement. Call it when a plan that may write begins to run.
     pub fn open_sight(&self) {
+        self.open_own_sight(false);
+    }
+
+    /// Hides all further writes from a cursor, whose plan runs only when rows are fetched.
+    pub fn open_sight_early(&self) {
+        self.open_own_sight(true);
+    }
+
+    fn open_own_sight(&self, is_early: bool) {
         if self.sight.given == Sight::Latest {
-            let open = OpenSight { txn: self.txn.clone(), sight: self.txn.open_sight() };
-            *self.sight.own.lock() = Some(open);
+            let mut own = self.sight.own.lock();
+            if !own.as_ref().is_some_and(|own| own.is_early) {
+                *own = Some(OpenSight { txn: self.txn.clone(), sight: self.txn.open_sight(), is_early });
+            }
         }
     }
 
-    /// Shows all writes again, for a command that goes on after its plan has run.
-    pub(crate) fn close_sight(&self) {
+    /// Shows all writes again, once the plan has run.
+    pub fn close_sight(&self) {
         *self.sight.own.lock() = None;
     }
 

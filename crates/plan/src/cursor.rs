@@ -1,5 +1,7 @@
 //! The parts of a plan that concern `WHERE CURRENT OF` (docs/decisions/0167).
 
+use std::collections::BTreeSet;
+
 use meridian_catalog::{CatalogSnapshot, TableDesc, TableId, TableRef};
 use meridian_datum::Datum;
 
@@ -12,8 +14,16 @@ pub struct CursorPlan {
     pub keys: Option<CursorKeys>,
     /// The clauses of the statement's writes.
     pub current_of: Vec<CurrentOf>,
-    /// A policy of the statement asks for the current role, which a cursor may not have at each fetch.
-    pub policy_asks_role: bool,
+    pub policy_inputs: PolicyInputs,
+}
+
+/// What the policies of a statement ask of the session. A cursor may not have the same answers at each fetch.
+#[derive(Clone, Debug, Default)]
+pub struct PolicyInputs {
+    /// They ask for the current role.
+    pub role: bool,
+    /// The settings that they read by a constant name, in lower case.
+    pub settings: BTreeSet<String>,
 }
 
 /// The keys that the query of a cursor gives.

@@ -127,6 +127,49 @@ async fn the_access_mode_changes_under_an_imported_snapshot() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_cursor_keeps_its_snapshot_at_read_committed() {
+    let cluster = Cluster::start(ClusterKind::Demo, "cursor-snapshot").await;
+    let (reader, writer) = (connect(&cluster.url(0)).await.unwrap(), connect(&cluster.url(1)).await.unwrap());
+    for sql in [
+        "CREATE TABLE t (k int PRIMARY KEY, n int)",
+        "INSERT INTO t SELECT generate_series(1, 9000), 0",
+        "CREATE TABLE other (k int)",
+        "CREATE PROCEDURE idle() LANGUAGE plpgsql AS 'BEGIN END'",
+        "CREATE FUNCTION last_n() RETURNS int STABLE LANGUAGE plpgsql AS 'BEGIN RETURN (SELECT n FROM t WHERE k = 9000); END'",
+        "PREPARE same(int) AS SELECT $1",
+    ] {
+        reader.batch_execute(sql).await.unwrap();
+    }
+    let mut committed = 0;
+    for command in [
+        "DO 'BEGIN END'",
+        "CALL idle()",
+        "EXECUTE same(1)",
+        "LOCK other",
+        "FETCH opened",
+        "CLOSE opened",
+        "DO $$ DECLARE n int := last_n(); c refcursor := 'c'; BEGIN MOVE 5000 IN c; ASSERT n = last_n(); END $$",
+    ] {
+        for start in ["MOVE 0 c", "MOVE c"] {
+            for sql in [
+                "BEGIN ISOLATION LEVEL READ COMMITTED",
+                "DO $$ DECLARE c refcursor := 'opened'; BEGIN OPEN c FOR SELECT 1; END $$",
+                "DECLARE c CURSOR FOR SELECT n FROM t ORDER BY k",
+                start,
+            ] {
+                reader.batch_execute(sql).await.unwrap();
+            }
+            writer.batch_execute("UPDATE t SET n = n + 1 WHERE k = 9000").await.unwrap();
+            reader.batch_execute(command).await.unwrap();
+            let n: i32 = reader.query_one("FETCH ABSOLUTE 9000 c", &[]).await.unwrap().get(0);
+            assert_eq!(n, committed, "{start}; {command}");
+            committed += 1;
+            reader.batch_execute("COMMIT").await.unwrap();
+        }
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_cursor_gives_no_row_whose_writes_are_undone() {
     let cluster = Cluster::start(ClusterKind::Demo, "undone-writes").await;
     let client = connect(&cluster.url(0)).await.unwrap();

@@ -293,12 +293,7 @@ fn settings_of_triggers(catalog: &CatalogSnapshot, table: &TableDesc) -> BTreeSe
     let mut names = BTreeSet::new();
     for id in catalog.definitions_behind("", functions) {
         let Some(Object::Routine(routine)) = catalog.object(id) else { continue };
-        let body = routine.body.to_ascii_lowercase();
-        let arguments = body.split("current_setting").skip(1);
-        let literals = arguments.filter_map(|rest| {
-            rest.trim_start_matches(['(', ' ', '\n']).strip_prefix('\'')?.split_once('\'')
-        });
-        names.extend(literals.map(|(name, _)| name.to_owned()));
+        names.extend(catalog.reach(id).settings.iter().cloned());
         let replaced = routine.settings.iter().filter(|(name, _)| name.contains('.'));
         names.extend(replaced.map(|(name, _)| name.to_ascii_lowercase()));
     }

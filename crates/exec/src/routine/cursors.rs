@@ -70,7 +70,7 @@ impl Cursor {
         &self.read.rows.query
     }
 
-    /// The role that has read its rows, if a policy asks for that.
+    /// The role and the settings by which a policy has chosen its rows.
     pub fn readers(&self) -> &Readers {
         &self.read.readers
     }
@@ -463,8 +463,9 @@ impl<'h, 'b> Run<'h, 'b> {
             Direction::Counted(n) => Direction::Counted(n * times),
             Direction::Absolute(n) => Direction::Absolute(n * times),
         };
-        let readers = self.cursors(|cursors| cursors.open.get(&name).map(|open| open.readers().clone()));
-        readers.unwrap_or_default().check(self.host.statement())?;
+        let read =
+            self.cursors(|cursors| cursors.open.get(&name).map(|open| (open.readers().clone(), open.at)));
+        read.map_or(Ok(()), |(readers, at)| readers.check(self.host.statement(), at == 0))?;
         if let Some(wanted) = self.rows_lacking(&name, direction) {
             if self.open_query.as_ref().is_some_and(|(running, _)| *running == name) {
                 Box::pin(self.fill_cursor(wanted)).await?;

@@ -101,7 +101,8 @@ impl Effects {
         self.calls_routine |= inner.calls_routine;
         self.runs_routines |= inner.runs_routines;
         self.calls_volatile |= inner.calls_volatile;
-        self.cursors.policy_asks_role |= inner.cursors.policy_asks_role;
+        self.cursors.policy_inputs.role |= inner.cursors.policy_inputs.role;
+        self.cursors.policy_inputs.settings.extend(inner.cursors.policy_inputs.settings.iter().cloned());
     }
 
     /// Returns all privileges that the statement requires.

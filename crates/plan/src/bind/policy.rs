@@ -69,7 +69,9 @@ impl Binder<'_> {
         if condition.as_ref().is_some_and(|condition| condition.any(&mut may_read_rows)) {
             self.effects.needs.push(Need::Lookup);
         }
-        self.effects.cursors.policy_asks_role |= condition.as_ref().is_some_and(Expr::asks_role);
+        if let Some(condition) = &condition {
+            condition.note_inputs(snapshot, &mut self.effects.cursors.policy_inputs);
+        }
         condition.ok_or_else(|| {
             let what = "names what did not exist at the moment that is read";
             policy_error(SqlState::INSUFFICIENT_PRIVILEGE, name, &table.name, what)

@@ -1,9 +1,11 @@
 //! Expressions that change or read the settings or the role of their session.
 
 use meridian_catalog::{CatalogSnapshot, RoutineVolatility};
+use meridian_datum::Datum;
 use meridian_introspection::CatalogFunction;
 
 use super::Rel;
+use crate::cursor::PolicyInputs;
 use crate::expr::Expr;
 
 impl Expr {
@@ -33,12 +35,27 @@ impl Expr {
         })
     }
 
-    /// `true` if the expression or one of its subqueries asks for the current role.
-    pub(crate) fn asks_role(&self) -> bool {
-        self.any_with_subqueries(&|e| match e {
-            Expr::Session { function: CatalogFunction::HasRole, args } => args.len() == 2,
-            _ => matches!(e, Expr::Session { function: CatalogFunction::CurrentUser, .. }),
-        })
+    /// Adds what a policy's condition asks of the session, also in its subqueries and routines.
+    pub(crate) fn note_inputs(&self, catalog: &CatalogSnapshot, inputs: &mut PolicyInputs) {
+        self.any(&mut |e| {
+            match e {
+                Expr::Session { function: CatalogFunction::HasRole, args } => inputs.role |= args.len() == 2,
+                Expr::Session { function: CatalogFunction::CurrentUser, .. } => inputs.role = true,
+                Expr::Session { function: CatalogFunction::CurrentSetting, args } => {
+                    if let Some(Datum::Text(name)) = args[0].as_const() {
+                        inputs.settings.insert(name.to_ascii_lowercase());
+                    }
+                }
+                Expr::Routine { routine, .. } => {
+                    let reach = catalog.reach(routine.desc.head.id);
+                    inputs.role |= reach.asks_role && !routine.desc.is_definer;
+                    inputs.settings.extend(reach.settings.iter().cloned());
+                }
+                Expr::Unplanned(u) => u.rel.for_each_expr(&mut |e| e.note_inputs(catalog, inputs)),
+                _ => {}
+            }
+            false
+        });
     }
 
     fn any_with_subqueries(&self, holds: &dyn Fn(&Expr) -> bool) -> bool {

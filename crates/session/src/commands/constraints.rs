@@ -26,10 +26,6 @@ impl Session {
         if t.is_block() || t.has_more {
             t.attempt.deferred.set(constraints, is_deferred);
             if !is_deferred {
-                // Deferred triggers may write.
-                if !t.attempt.deferred.is_empty() {
-                    Box::pin(self.materialize_cursors()).await?;
-                }
                 self.check_deferred(false).await?;
                 self.client.send_warnings(sink);
             }

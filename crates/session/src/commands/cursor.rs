@@ -2,8 +2,8 @@
 //!
 //! A cursor is a portal, as in PostgreSQL: it ends with its transaction, and the extended protocol can execute it by
 //! name. Its rows are of the moment at which it was declared. They are read as they are fetched, but those that are left
-//! are read when the transaction is about to write: what it writes is not for the cursor to see. The calls with effects
-//! in its select list still wait for the fetch. A cursor that outlives its transaction is complete by the commit.
+//! are read when the transaction is about to write. The calls with effects in its select list still wait for the fetch.
+//! A cursor that outlives its transaction is complete by the commit.
 //!
 //! A savepoint keeps the cursors that it has found. Those declared after it go with a return to it.
 

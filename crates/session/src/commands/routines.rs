@@ -104,7 +104,6 @@ impl Session {
         params: Vec<Datum>,
         sink: &mut dyn ResultSink,
     ) -> Result<Vec<Datum>, SqlError> {
-        self.preserve_cursors_from(args).await?;
         // A write in the body would read the rest of a cursor under the procedure's role and settings.
         let desc = &routine.desc;
         if self.portals.any(Portal::has_pending_reads)
@@ -218,7 +217,6 @@ impl Host for TopLevel<'_> {
     async fn compute(&mut self, expr: &Expr, variables: Row<'_>) -> Result<Datum, SqlError> {
         self.has_just_begun = false;
         self.note_call();
-        self.session.preserve_cursors_from(std::slice::from_ref(expr)).await?;
         let ctx = self.statement.ctx();
         self.session.serve_to(pin!(ctx.value(expr, variables)), Some(&mut *self.sink)).await
     }

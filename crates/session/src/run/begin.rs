@@ -3,13 +3,12 @@
 
 use std::sync::Arc;
 
-use meridian_catalog::{Object, ObjectId};
 use meridian_datum::{Datum, SqlError};
 use meridian_exec::{Environment, MemoryAccount, Statement};
 use meridian_kv_api::Reads;
 use meridian_plan::planned::CommandTag as Tag;
 use meridian_plan::session::SessionStatement;
-use meridian_plan::{Expr, PlannedStatement, StatementPlan};
+use meridian_plan::{PlannedStatement, StatementPlan};
 use meridian_services::modes::read_only_violation;
 use meridian_services::settings::staleness::Staleness;
 use meridian_services::unattended::write_placeholder;
@@ -134,41 +133,17 @@ impl Session {
         })
     }
 
-    /// Lets open cursors read their remaining rows before a statement that would change them: a write, and at READ
-    /// COMMITTED any statement, since it moves the snapshot. A query with effects may change the role or a setting.
+    /// Lets open cursors read their remaining rows before a write, and at READ COMMITTED before any query. Both may carry
+    /// the transaction over a schema change. A query with effects may change the role or a setting.
     pub(super) async fn preserve_cursors(&mut self, next: &PlannedStatement) -> Result<(), SqlError> {
         let moves =
             self.txn.open().is_some_and(|t| t.attempt.kv.is_some() && t.attempt.reads == Reads::Statement);
-        if self.portals.any(Portal::has_pending_reads)
-            && (moves
-                || !next.is_read_only
-                || next.runs_routines && next.uses.iter().any(|id| self.may_call_writer(*id)))
+        if (moves || !next.is_read_only) && self.portals.any(Portal::has_pending_reads)
             || next.has_effects && self.portals.any(Portal::reads_under_policy)
         {
             Box::pin(self.materialize_cursors()).await?;
         }
         Ok(())
-    }
-
-    /// Does the same before expressions that the session computes without a query. Their calls may write.
-    pub(crate) async fn preserve_cursors_from(&mut self, exprs: &[Expr]) -> Result<(), SqlError> {
-        if self.portals.any(Portal::has_pending_reads) && exprs.iter().any(|e| self.may_write(e)) {
-            Box::pin(self.materialize_cursors()).await?;
-        }
-        Ok(())
-    }
-
-    fn may_write(&self, e: &Expr) -> bool {
-        e.has_effects()
-            || e.any(&mut |part| {
-                matches!(part, Expr::Routine { routine, .. } if self.may_call_writer(routine.desc.head.id))
-            })
-    }
-
-    /// `true` for a routine that may lead to a write. Even a stable one may call a volatile one.
-    fn may_call_writer(&self, id: ObjectId) -> bool {
-        let catalog = self.snapshot();
-        matches!(catalog.object(id), Some(Object::Routine(_))) && catalog.reach(id).leads_to_write()
     }
 
     /// Checks access mode and privileges, and begins the store's transaction if needed.

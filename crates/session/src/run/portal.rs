@@ -164,11 +164,11 @@ impl Portal {
         matches!(self.state, PortalState::Failed)
     }
 
-    /// Refuses a fetch of rows that a policy has chosen for another role. A held cursor outlives the role of its transaction.
+    /// Refuses a fetch of rows that a policy has chosen for another role or setting. A held cursor outlives both.
     pub(crate) fn check_reader(&self) -> Result<(), SqlError> {
         match &self.state {
             PortalState::Running(running) if self.hold != Hold::Session => {
-                running.readers.check(&running.statement)
+                running.readers.check(&running.statement, running.is_at_start())
             }
             _ => Ok(()),
         }

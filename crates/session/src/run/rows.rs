@@ -215,6 +215,9 @@ impl Session {
             // Calls that stay in the query are at least not made a batch ahead.
             statement.take_single_rows();
         }
+        if !is_eager {
+            statement.open_sight_early();
+        }
         let reliance = carry::begin_portal(&mut self.txn, &statement.planned);
         let place = CursorPlace { scan: CursorScan::begin(&statement), key: None };
         let point = CompiledPoint::new(&statement.planned.plan, &statement.catalog)?;
@@ -233,10 +236,6 @@ impl Session {
     /// Precedes a fetch that may make postponed calls. Once the query has read its rows, other statements may have run, so
     /// the calls get a statement of their own. That needs nothing of an earlier catalog or snapshot.
     pub(crate) async fn begin_calls(&mut self, running: &mut Running) -> Result<(), SqlError> {
-        if running.is_reading() && running.statement.planned.writes_by_calls {
-            // Cursors that were declared after this one must not see the writes of its calls.
-            Box::pin(self.materialize_cursors()).await?;
-        }
         let is_due = running.has_calls_left() && !running.is_reading();
         let Some(waiting) = &mut running.waiting else { return Ok(()) };
         let planned = waiting.planned.clone();

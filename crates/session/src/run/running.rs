@@ -2,17 +2,20 @@
 //!
 //! Rows are computed when they are first asked for, and go onto a [`Tape`]. A portal that only moves forward keeps just
 //! the last batch there. Rows whose calls are postponed come to it by way of [`Waiting`].
+//!
+//! The query reads at a snapshot and a sight of its own, whatever the transaction does between two fetches.
 
 use std::sync::Arc;
 
 use meridian_datum::{Batch, Datum, SqlError};
 use meridian_exec::routine::{Cursor, Postponed, Readers, only_forward};
-use meridian_exec::{CursorPlace, Execution, Source, Statement, Tape, is_retry};
+use meridian_exec::{CursorPlace, Execution, Source, Statement, Tape, is_retry, statement_snapshot};
 use meridian_plan::routine::KEY_COLUMN;
 use meridian_plan::session::FetchDirection;
 use meridian_plan::{Expr, Operator, Plan, StatementPlan};
 use meridian_services::reliances::registry::Reliance;
 use meridian_tuning::tunable;
+use meridian_types::Timestamp;
 
 use super::waiting::Waiting;
 use crate::txn::journal::is_transient;
@@ -34,6 +37,8 @@ pub(crate) struct Running {
     pub(crate) statement: Arc<Statement>,
     /// Computes the rows that are not on the tape yet; `None` once there are no more.
     execution: Option<Execution>,
+    /// At READ COMMITTED, the snapshot of the execution. Each later statement gives the transaction a new one.
+    snapshot: Option<Timestamp>,
     /// Stands between the execution and the tape, if the query's calls are postponed.
     pub(super) waiting: Option<Box<Waiting>>,
     /// The error that has ended the execution. It is raised when the rows before it have been fetched.
@@ -106,6 +111,7 @@ impl Running {
         Running {
             statement,
             execution: None,
+            snapshot: None,
             waiting: None,
             error: None,
             tape,
@@ -130,7 +136,8 @@ impl Running {
     ) -> Self {
         match source {
             Source::Tree(execution) => {
-                Running { execution: Some(execution), ..Running::new(statement, place, scroll) }
+                let snapshot = statement_snapshot(&*statement.txn);
+                Running { execution: Some(execution), snapshot, ..Running::new(statement, place, scroll) }
             }
             Source::Point { rows, .. } => {
                 place.scan.iter().for_each(|scan| scan.note_read(&statement));
@@ -284,21 +291,30 @@ impl Running {
     async fn read(&mut self) -> Result<Option<Batch>, SqlError> {
         let Some(execution) = &mut self.execution else { return self.error.clone().map_or(Ok(None), Err) };
         let statement = &self.statement;
-        self.readers.note(&statement.planned, statement);
         let before = statement.planned.calls_volatile.then(|| written(statement));
+        let present = statement.txn.swap_snapshot(self.snapshot);
         let rows = execution.next().await;
         execution.leave_place();
+        self.readers.note(&statement.planned, statement);
         if before.is_some_and(|before| before != written(statement)) {
             self.writing_batches = self.writing_batches.saturating_add(1);
         }
         match &rows {
             Ok(Some(batch)) => {
                 self.batch_bytes = BATCHES_HELD * batch.heap_size();
-                self.place.scan.iter().for_each(|scan| scan.note_read(&self.statement));
+                self.place.scan.iter().for_each(|scan| scan.note_read(statement));
             }
             Ok(None) => (self.execution, self.batch_bytes) = (None, self.batch_bytes / BATCHES_HELD),
             // The operators cannot go on after an error, and would seem to have no more rows.
             Err(e) => (self.execution, self.error) = (None, Some(e.clone())),
+        }
+        self.snapshot = match present == self.snapshot {
+            true => statement_snapshot(&*statement.txn),
+            false => statement.txn.swap_snapshot(present),
+        };
+        // Postponed calls may still read at the sight.
+        if self.execution.is_none() && self.waiting.is_none() {
+            statement.close_sight();
         }
         rows
     }
@@ -313,6 +329,7 @@ impl Running {
 
     /// Reads all rows that are left. Postponed calls and an error of the query wait for the fetch that reaches them.
     pub(crate) async fn keep(&mut self) -> Result<(), SqlError> {
+        self.readers.before_reading_ahead(&self.statement);
         while self.is_reading() {
             if self.waiting.as_ref().is_some_and(|waiting| waiting.overruns_limit())
                 && !self.reads_before_calls()

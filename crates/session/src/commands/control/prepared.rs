@@ -82,7 +82,6 @@ impl Session {
         }
         let mut params = Vec::with_capacity(args.len());
         if !args.is_empty() {
-            self.preserve_cursors_from(args).await?;
             let had_run = self.txn.attempt.has_run;
             let had_kv = self.txn.attempt.kv.is_some();
             // The transaction that a query would begin for itself may be too narrow for the functions.
