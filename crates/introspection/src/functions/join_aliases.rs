@@ -66,11 +66,12 @@ pub(super) struct JoinAliases {
 }
 
 impl JoinAliases {
-    pub(super) fn of(sql: &Sql, pieces: &[Piece<'_>], snapshot: &CatalogSnapshot) -> Self {
+    /// `own` are the quoted names of the view's columns.
+    pub(super) fn of(sql: &Sql, pieces: &[Piece<'_>], own: &[String], snapshot: &CatalogSnapshot) -> Self {
         if !sql.text.contains("JOIN ") {
             return JoinAliases::default();
         }
-        let scopes = JoinScopes::of(sql, pieces, snapshot);
+        let scopes = JoinScopes::of(sql, pieces, own, snapshot);
         let mut groups = Groups { taken: scopes.words().map(str::to_owned).collect(), ..Groups::default() };
         for id in sql.refs.iter().map(|(id, _)| *id).collect::<BTreeSet<_>>() {
             for (_, name) in snapshot.row_columns(id) {

@@ -92,7 +92,7 @@ fn list_of(mark: &str, sql: &Sql, snapshot: &CatalogSnapshot) -> Kind<'static> {
 }
 
 impl<'a> JoinScopes<'a> {
-    pub(super) fn of(sql: &Sql, pieces: &[Piece<'a>], snapshot: &CatalogSnapshot) -> Self {
+    pub(super) fn of(sql: &Sql, pieces: &[Piece<'a>], own: &'a [String], snapshot: &CatalogSnapshot) -> Self {
         let column = |number: usize| match sql.refs[number] {
             (id, Part::Column(column)) => {
                 Some(Named::Stored(id, snapshot.column_name(id, column)?.to_owned()))
@@ -131,6 +131,9 @@ impl<'a> JoinScopes<'a> {
                             side(left).map(Kind::Column)
                         }
                         Piece::Columns(mark) => Some(list_of(mark, sql, snapshot)),
+                        Piece::Own(number) if text.ends_with(" AS ") => {
+                            own.get(number - 1).map(|name| kind_of(name))
+                        }
                         _ => None,
                     };
                     kinds.push((text.len(), kind.unwrap_or(Kind::Other(""))));
@@ -231,13 +234,35 @@ impl<'a> JoinScopes<'a> {
         (at > open && self.is(at, ")")).then_some((names, at + 1))
     }
 
+    /// The places of the names of a query's results. `own` are its tokens outside of further parentheses.
+    fn result_places(&self, own: impl Iterator<Item = usize>) -> Vec<usize> {
+        let listed = own.skip_while(|at| !self.is(*at, "SELECT")).take_while(|at| !self.is(*at, "FROM"));
+        let is_last = |at: &usize| [",", "FROM", ")", "UNION"].iter().any(|end| self.is(at + 1, end));
+        listed.filter(|at| is_last(at) && (self.follows(*at, "AS") || self.follows(*at, "."))).collect()
+    }
+
     /// The names of the results of the subquery within these parentheses.
     fn results(&self, open: usize, close: usize) -> Vec<Named> {
         let own = (open + 1..close).filter(|at| self.tokens[*at].open == Some(open));
-        let listed = own.skip_while(|at| !self.is(*at, "SELECT")).take_while(|at| !self.is(*at, "FROM"));
-        let is_last = |at: &usize| [",", "FROM", ")", "UNION"].iter().any(|end| self.is(at + 1, end));
-        let names = listed.filter(|at| is_last(at) && (self.follows(*at, "AS") || self.follows(*at, ".")));
-        names.filter_map(|at| self.name(at)).collect()
+        self.result_places(own).into_iter().filter_map(|at| self.name(at)).collect()
+    }
+
+    /// The results that the name at `key` could be taken for. ORDER BY and DISTINCT ON prefer these to columns.
+    fn rival_results(&self, key: usize) -> Vec<Named> {
+        let open = self.tokens[key].open;
+        let distinct = open.filter(|at| self.follows(*at, "ON") && self.follows(at - 1, "DISTINCT"));
+        let level = distinct.map_or(open, |at| self.tokens[at].open);
+        let own = (0..self.tokens.len())
+            .filter(|at| self.tokens[*at].open == level && self.query(*at) == self.query(key));
+        let is_listed = distinct.is_some() || own.clone().any(|at| at < key && self.is(at, "ORDER"));
+        if !is_listed || !["BY", ",", "("].iter().any(|before| self.follows(key, before)) {
+            return Vec::new();
+        }
+        let is_key_itself = |at: usize| {
+            self.follows(at, "AS") && self.name(at - 2) == self.name(key) && !self.follows(at - 2, ".")
+        };
+        let others = self.result_places(own).into_iter().filter(|at| !is_key_itself(*at));
+        others.filter_map(|at| self.name(at)).collect()
     }
 
     /// The results of the WITH queries of this name.
@@ -352,10 +377,9 @@ impl<'a> JoinScopes<'a> {
             let merging =
                 using.iter().filter(|(own, (names, _))| names.contains(&name) && self.is_within(at, *own));
             if let Some(outermost) = merging.map(|(own, _)| *own).max_by_key(|own| self.query(*own)) {
-                lookups.push(Lookup {
-                    names: vec![name],
-                    among: self.columns(&items, all.clone(), at, outermost),
-                });
+                let mut among = self.columns(&items, all.clone(), at, outermost);
+                among.extend(self.rival_results(at));
+                lookups.push(Lookup { names: vec![name], among });
             }
         }
         lookups

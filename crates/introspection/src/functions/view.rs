@@ -86,7 +86,7 @@ pub(crate) fn shown(sql: &Sql, own: &[String], scope: Scope<'_>, is_pretty: bool
     // Whether it was the target of an INSERT, whose alias needs AS.
     let mut is_inserted = false;
     let pieces = pieces(&sql.text);
-    let aliases = JoinAliases::of(sql, &pieces, scope.snapshot);
+    let aliases = JoinAliases::of(sql, &pieces, own, scope.snapshot);
     let tables = TableAliases::of(sql, &pieces, scope.snapshot);
     let object = |number: usize| sql.refs.get(number).copied();
     let own_name = |id, name: &str| aliases.name(id, name).to_owned();

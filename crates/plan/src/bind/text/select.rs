@@ -1,6 +1,6 @@
 //! Prints one SELECT: its list, DISTINCT, WHERE, GROUP BY, HAVING and ORDER BY.
 
-use meridian_catalog::quote_ident;
+use meridian_catalog::{Mark, Side, quote_ident};
 use meridian_datum::{DataType, Result, SqlError};
 use sqlparser::ast::{self, SelectItem};
 
@@ -254,7 +254,7 @@ impl<'q> Writer<'_, 'q> {
             let node = self.output_node(own)?;
             // A column that a join merges has no qualifier, so another item's alias could take its name.
             let is_taken = matches!(&node, Node::Column { qualifier, name, .. } if qualifier.is_empty()
-                && outputs.iter().any(|other| other.name != own.name && quote_ident(&other.name) == *name));
+                && outputs.iter().any(|other| other.name != own.name && is_fixed_as(name, &other.name)));
             if !is_taken {
                 return Ok(node);
             }
@@ -272,5 +272,13 @@ impl<'q> Writer<'_, 'q> {
             written.push(Key { node: self.key_node(&key.expr, outputs)?, options: &key.options });
         }
         self.keys(&written)
+    }
+}
+
+/// `true` if the text of a column always shows this name. A side of USING that cannot be renamed names both sides.
+fn is_fixed_as(text: &str, name: &str) -> bool {
+    match Mark::of(text.trim_matches('"')) {
+        Some(Mark::Merged(left, right)) => [left, right].contains(&Side::Name(name)),
+        _ => quote_ident(name) == text,
     }
 }
