@@ -4,7 +4,10 @@
 //! stored as text. Neither says which columns it needs, so the guesses here err on the side of refusing. Checks,
 //! indexes, generated columns and those older views have the fields of rows by name.
 
-use meridian_catalog::{ColumnId, Object, ObjectId, Part, Returns, RoutineDesc, Sql, TableId};
+use meridian_catalog::{
+    CatalogSnapshot, ColumnId, ColumnList, Listed, Object, ObjectId, Part, Piece, Returns, RoutineDesc, Sql,
+    TableId, pieces,
+};
 use meridian_datum::{Result, SqlError, SqlState};
 
 use super::DdlBinder;
@@ -54,6 +57,28 @@ fn ends_with_value(mut text: &str) -> bool {
 /// `true` if a stored expression may have a constant of a composite type, or a ROW.
 fn has_row(text: &str) -> bool {
     ["ROW(", "'(", "'{\"(", "'{("].iter().any(|start| text.contains(*start))
+}
+
+/// `true` if a query may look for a field of this name in the whole row of a join that has the columns of `relation`.
+/// A join with a list of aliases does not count, because the list keeps its names apart from later ones.
+fn reads_field_of_join(sql: &Sql, relation: ObjectId, name: &str, snapshot: &CatalogSnapshot) -> bool {
+    let object = |number: usize| sql.refs.get(number).copied();
+    let is_relation = |listed: &Listed| match listed {
+        Listed::Row { reference, .. } => object(*reference).is_some_and(|(id, _)| id == relation),
+        _ => false,
+    };
+    let has_field = |pair: &[Piece<'_>]| {
+        let [Piece::Text(before), Piece::Columns(mark)] = pair else { return false };
+        let Some((_, alias)) = before.rsplit_once(") ") else { return false };
+        let list = ColumnList::of(&mark.replace("\"\"", "\"")).unwrap_or_default();
+        list.0.first() == Some(&Listed::IfRepeated)
+            && list.0.iter().any(is_relation)
+            && sql.text.contains(&format!("{alias}.{}", crate::parse::markers::whole_row()))
+            && list.entries(snapshot, &object, &|_, own| own.to_owned()).iter().any(|(own, ..)| own == name)
+    };
+    let reads_names =
+        sql.text.contains("json") || sql.text.contains("hstore") || selects_field(&sql.text, name);
+    reads_names && pieces(&sql.text).windows(2).any(has_field)
 }
 
 impl DdlBinder<'_> {
@@ -134,6 +159,37 @@ impl DdlBinder<'_> {
             format!("cannot rename field \"{name}\" because an expression of {user} has it by name");
         Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message)
             .with_hint("Drop the definition that has the expression, and create it again after the rename."))
+    }
+
+    /// Refuses a name for a column of a relation if it would hide a field in the whole row of a join.
+    pub(super) fn refuse_namesake_in_join(&self, id: ObjectId, name: &str) -> Result<()> {
+        let snapshot = self.ctx.snapshot;
+        let mut users = snapshot.users(id).iter().map(|user| user.from.0);
+        let reads_field = |user: &ObjectId| {
+            self.queries_of(*user).into_iter().any(|sql| reads_field_of_join(sql, id, name, snapshot))
+        };
+        let Some(user) = users.find(reads_field) else { return Ok(()) };
+        let user = self.describe((user, Part::Whole));
+        let message = format!(
+            "cannot name a column \"{name}\" because {user} reads the whole row of a join that has that name"
+        );
+        Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message)
+            .with_hint("Give the join a list of column aliases, or use a subquery in its place."))
+    }
+
+    /// The stored queries of a view, a routine, a materialized view or a table's policies.
+    fn queries_of(&self, id: ObjectId) -> Vec<&Sql> {
+        let mut queries: Vec<&Sql> = Vec::new();
+        match self.ctx.snapshot.object(id) {
+            Some(Object::Routine(routine)) => queries.extend(routine.bound_body()),
+            Some(Object::View(view)) => queries.push(&view.query),
+            _ => {}
+        }
+        if let Some(table) = self.ctx.snapshot.table(TableId(id.0)) {
+            queries.extend(table.materialized.iter().map(|m| &m.query));
+            queries.extend(table.notes.security.policies.iter().flat_map(|p| p.using.iter().chain(&p.check)));
+        }
+        queries
     }
 
     /// Refuses to drop a field while a default, a check, an index or a trigger may have a constant or a ROW of one of
@@ -218,7 +274,7 @@ impl DdlBinder<'_> {
         texts
     }
 
-    /// [`Self::refuse_rename_in_text`] for the actions of ALTER TABLE.
+    /// [`Self::refuse_rename_in_text`] and [`Self::refuse_namesake_in_join`] for the actions of ALTER TABLE.
     pub(super) fn refuse_renames_in_text(
         &self,
         table: &meridian_catalog::TableDesc,
@@ -227,7 +283,11 @@ impl DdlBinder<'_> {
         actions.iter().try_for_each(|action| match action {
             AlterAction::RenameTable { .. } => self.refuse_rename_in_text(table.id.into(), &table.name),
             AlterAction::RenameColumn { column, name, .. } if *name != table.columns[*column].name => {
+                self.refuse_namesake_in_join(table.id.into(), name)?;
                 self.refuse_field_rename(table.id.into(), &table.columns[*column].name)
+            }
+            AlterAction::AddColumn { column, .. } => {
+                self.refuse_namesake_in_join(table.id.into(), &column.name)
             }
             _ => Ok(()),
         })

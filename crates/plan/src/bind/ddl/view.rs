@@ -51,6 +51,9 @@ impl DdlBinder<'_> {
         let mut view = ViewDesc { head, columns, query, check_option, base, options };
         let Some(known) = known else { return Ok(Ddl::CreateObject(Object::View(Arc::new(view)))) };
         check_columns(&known.columns, &view.columns)?;
+        for column in view.columns.iter().skip(known.columns.len()) {
+            self.refuse_namesake_in_join(known.head.id, &column.name)?;
+        }
         // Views of earlier releases may lack the collations of their columns, and get them in this way.
         let differs = |at: &usize| {
             known.head.field_collation(*at).is_some_and(|own| Some(own) != view.head.field_collation(*at))
@@ -171,6 +174,7 @@ impl DdlBinder<'_> {
                     return Err(SqlError::new(SqlState::DUPLICATE_COLUMN, message));
                 }
                 self.refuse_field_rename(view.head.id, from)?;
+                self.refuse_namesake_in_join(view.head.id, to)?;
                 next.columns[column].name.clone_from(to);
             }
             ViewAction::SetSchema(name) => {
