@@ -11,6 +11,11 @@ fn survey(url: &str) -> (Option<i32>, String) {
     (output.status.code(), String::from_utf8(output.stdout).unwrap())
 }
 
+/// The script without the commands of psql.
+fn sql_of(script: &str) -> String {
+    script.split_inclusive('\n').filter(|line| !line.starts_with('\\')).collect()
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_script_leaves_sound_rows_alone() {
     let cluster = Cluster::start(ClusterKind::Demo, "damage-sound").await;
@@ -121,7 +126,7 @@ async fn each_removed_row_is_set_aside_in_full() {
 
     let (status, script) = survey(&url);
     assert_eq!(status, Some(1), "{script}");
-    for mend in script.split_once('\n').unwrap().1.split_terminator("\n\n") {
+    for mend in sql_of(&script).split_terminator("\n\n") {
         client.batch_execute(mend).await.unwrap();
     }
     assert_eq!(survey(&url), (Some(0), String::new()));
@@ -157,7 +162,7 @@ async fn a_moved_row_keeps_its_region() {
 
     let (status, script) = survey(&url);
     assert_eq!(status, Some(1), "{script}");
-    for mend in script.split_once('\n').unwrap().1.split_terminator("\n\n") {
+    for mend in sql_of(&script).split_terminator("\n\n") {
         client.batch_execute(mend).await.unwrap();
     }
     let moved = client.query_one("SELECT meridian_region::text FROM public.lot_2", &[]).await.unwrap();
@@ -189,7 +194,7 @@ async fn a_check_runs_as_its_tables_owner() {
     assert_eq!(status, Some(1), "{script}");
     assert!(script.contains("violate the check fit: 1"), "{script}");
     // Like psql, this sends each statement by itself.
-    for statement in script.split_once('\n').unwrap().1.split_inclusive(";\n") {
+    for statement in sql_of(&script).split_inclusive(";\n") {
         client.batch_execute(statement).await.unwrap();
     }
     assert_eq!(survey(&url), (Some(0), String::new()));
@@ -221,8 +226,9 @@ async fn the_script_mends_each_finding_in_another_database() {
     }
     assert_eq!(survey(&url), (status, script.clone()), "the command has changed something");
 
-    let statements = script.strip_prefix("\\connect -reuse-previous=on postgresql:///old%20one\n").unwrap();
-    for mend in statements.split_terminator("\n\n") {
+    let start = "\\connect -reuse-previous=on postgresql:///old%20one\n\\set ON_ERROR_ROLLBACK off\n";
+    assert!(script.starts_with(start), "{script}");
+    for mend in sql_of(&script).split_terminator("\n\n") {
         client.batch_execute(mend).await.unwrap();
     }
     assert_eq!(survey(&url), (Some(0), String::new()));

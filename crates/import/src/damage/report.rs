@@ -3,6 +3,9 @@
 use super::{INPUT, acting_as};
 use crate::sql::ident;
 
+/// Overrides `.psqlrc`. A transaction that went on after an error would empty a table that it has failed to copy.
+const PSQL: &str = "\\set ON_ERROR_ROLLBACK off\n\\set AUTOCOMMIT on";
+
 /// The script's statements need the settings under which the command has printed and tried them.
 const SETTINGS: &str = "SET client_encoding = 'UTF8'; SET search_path = ''; SET row_security = off;";
 
@@ -92,7 +95,7 @@ impl Report {
     fn connect(&mut self) {
         if !std::mem::replace(&mut self.is_connected, true) {
             println!("\\connect -reuse-previous=on postgresql:///{}", percent_encoded(&self.database));
-            println!("{SETTINGS}\n{INPUT}\n");
+            println!("{PSQL}\n{SETTINGS}\n{INPUT}\n");
         }
     }
 }
