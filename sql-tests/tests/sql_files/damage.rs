@@ -138,6 +138,8 @@ async fn each_removed_row_is_set_aside_in_full() {
             r#"{"id": 1, "part": 1, "rest": 0.6666666666666666}"#
         )
     );
+    let exact = "SELECT literal FROM set_aside.rows WHERE relation = 'public.shop'";
+    assert_eq!(client.query_one(exact, &[]).await.unwrap().get::<_, String>(0), "(1,1,0.6666666666666666)");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -15,7 +15,7 @@ const FORMATS: &str =
 
 /// Comes before the first statement that changes rows in a database.
 const SET_ASIDE: &str = "CREATE SCHEMA IF NOT EXISTS set_aside;\n\
-    CREATE TABLE IF NOT EXISTS set_aside.rows (relation text, reason text, content jsonb);";
+    CREATE TABLE IF NOT EXISTS set_aside.rows (relation text, reason text, content jsonb, literal text);";
 
 /// The outcome of [`find_damage`](super::find_damage).
 #[derive(Clone, Copy, Default, Debug)]

@@ -132,7 +132,8 @@ WITH RECURSIVE rel AS (
         CASE WHEN EXISTS (SELECT FROM pg_partition_ancestors(rel.oid) a (relid)
             WHERE a.relid::text IN (SELECT s.relation FROM listed s WHERE s.kind = 'partition key')) THEN '' ELSE
         format(E'WITH gone AS (DELETE FROM %s WHERE %s RETURNING *%7$s),\n'
-            'saved AS (INSERT INTO set_aside.rows SELECT %3$L, ''moved'', pg_catalog.to_jsonb(gone.*) FROM gone)\n'
+            'saved AS (INSERT INTO set_aside.rows\n'
+            '  SELECT %3$L, ''moved'', pg_catalog.to_jsonb(gone.*), pg_catalog.concat(gone.*) FROM gone)\n'
             'INSERT INTO %s (%s%7$s) OVERRIDING SYSTEM VALUE SELECT %5$s%7$s FROM gone%6$s;',
             source, condition, name, pg_partition_root(rel.oid),
             (SELECT string_agg(quote_ident(attname), ', ' ORDER BY attnum) FROM pg_attribute
@@ -220,7 +221,8 @@ SELECT rel.oid, parent, scope, name, source, what, condition,
         format(removal, source, condition, name, what))),
     (SELECT rolname FROM pg_roles WHERE pg_roles.oid = relowner AND NOT rolsuper)
 FROM rule JOIN rel USING (oid),
+    -- JSON is easy to search, but only the row's text keeps each value exactly.
     concat(E'WITH gone AS (DELETE FROM %s WHERE %s RETURNING *)\n'
-        'INSERT INTO set_aside.rows SELECT %L, %L, pg_catalog.to_jsonb(gone.*) FROM gone;') removal
+        'INSERT INTO set_aside.rows SELECT %L, %L, pg_catalog.to_jsonb(gone.*), pg_catalog.concat(gone.*) FROM gone;') removal
 -- Invalid rows go first, because they fail an update.
 ORDER BY name, mend IS NOT NULL, what
