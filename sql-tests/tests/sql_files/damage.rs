@@ -16,6 +16,46 @@ fn sql_of(script: &str) -> String {
     script.split_inclusive('\n').filter(|line| !line.starts_with('\\')).collect()
 }
 
+/// The same, as an operator runs it who lets all rows change.
+fn approved(script: &str) -> String {
+    sql_of(script).replace("\nROLLBACK;", "\nCOMMIT;")
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_unedited_script_changes_no_row() {
+    let cluster = Cluster::start(ClusterKind::Demo, "damage-unedited").await;
+    let url = cluster.url(0);
+    let client = connect(&url).await.unwrap();
+    for statement in [
+        "CREATE TABLE cap AS SELECT 9 AS n",
+        "CREATE FUNCTION fits(int) RETURNS bool IMMUTABLE LANGUAGE plpgsql
+            AS 'BEGIN RETURN $1 < (SELECT n FROM public.cap); END'",
+        "CREATE TABLE load (id serial, n int CHECK (fits(n)))",
+        "INSERT INTO load VALUES (7, 5)",
+        "UPDATE cap SET n = 1",
+        "CREATE DOMAIN given AS int NOT NULL",
+        "CREATE TYPE pair AS (a int)",
+        "CREATE TABLE box (pair pair)",
+        "INSERT INTO box VALUES (ROW(1))",
+        "ALTER TYPE pair ADD ATTRIBUTE b given",
+        "CREATE TYPE stage AS ENUM ('sent')",
+        "CREATE TABLE letter (stage stage CHECK (stage::text = 'sent'))",
+        "INSERT INTO letter VALUES ('sent')",
+        "ALTER TYPE stage RENAME VALUE 'sent' TO 'posted'",
+    ] {
+        client.batch_execute(statement).await.unwrap();
+    }
+
+    let (status, script) = survey(&url);
+    assert_eq!(status, Some(1), "{script}");
+    for statement in sql_of(&script).split_inclusive(";\n") {
+        client.batch_execute(statement).await.unwrap();
+    }
+    let left = "SELECT concat_ws(' ', (SELECT count(*) FROM public.load), (SELECT count(*) FROM public.box),
+        (SELECT count(*) FROM public.letter), (SELECT count(*) FROM set_aside.rows), nextval('public.load_id_seq'))";
+    assert_eq!(client.query_one(left, &[]).await.unwrap().get::<_, String>(0), "1 1 1 0 8");
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_script_leaves_sound_rows_alone() {
     let cluster = Cluster::start(ClusterKind::Demo, "damage-sound").await;
@@ -126,7 +166,7 @@ async fn each_removed_row_is_set_aside_in_full() {
 
     let (status, script) = survey(&url);
     assert_eq!(status, Some(1), "{script}");
-    for mend in sql_of(&script).split_terminator("\n\n") {
+    for mend in approved(&script).split_terminator("\n\n") {
         client.batch_execute(mend).await.unwrap();
     }
     assert_eq!(survey(&url), (Some(0), String::new()));
@@ -164,7 +204,7 @@ async fn a_moved_row_keeps_its_region() {
 
     let (status, script) = survey(&url);
     assert_eq!(status, Some(1), "{script}");
-    for mend in sql_of(&script).split_terminator("\n\n") {
+    for mend in approved(&script).split_terminator("\n\n") {
         client.batch_execute(mend).await.unwrap();
     }
     let moved = client.query_one("SELECT meridian_region::text FROM public.lot_2", &[]).await.unwrap();
@@ -196,7 +236,7 @@ async fn a_check_runs_as_its_tables_owner() {
     assert_eq!(status, Some(1), "{script}");
     assert!(script.contains("violate the check fit: 1"), "{script}");
     // Like psql, this sends each statement by itself.
-    for statement in sql_of(&script).split_inclusive(";\n") {
+    for statement in approved(&script).split_inclusive(";\n") {
         client.batch_execute(statement).await.unwrap();
     }
     assert_eq!(survey(&url), (Some(0), String::new()));
@@ -230,7 +270,7 @@ async fn the_script_mends_each_finding_in_another_database() {
 
     let start = "\\connect -reuse-previous=on postgresql:///old%20one\n\\set ON_ERROR_ROLLBACK off\n";
     assert!(script.starts_with(start), "{script}");
-    for mend in sql_of(&script).split_terminator("\n\n") {
+    for mend in approved(&script).split_terminator("\n\n") {
         client.batch_execute(mend).await.unwrap();
     }
     assert_eq!(survey(&url), (Some(0), String::new()));

@@ -286,21 +286,24 @@ impl Survey<'_> {
     /// Counts the rows that break a rule, after the statements in `settings`.
     async fn rule(&mut self, rule: &Rule, settings: &str) -> Result<()> {
         let sql = format!("{settings}SELECT count(*) FROM {} WHERE {}", rule.source, rule.condition);
+        let to_see = format!("To see them:\nSELECT * FROM {} WHERE {};", rule.source, rule.condition);
+        let mend = format!("{settings}{}", rule.mend);
         match self.session.count(&rule.owner, &sql).await? {
             Ok(0) => {}
             Ok(count) if rule.mend.is_empty() => self.report.unchecked(
                 &rows_of(rule),
                 &format!(
-                    "{count} do so now, but that may depend on the time or the session, or they may have children. To see them:\n\
-                    SELECT * FROM {} WHERE {};",
-                    rule.source, rule.condition
+                    "{count} do so now, but that may depend on the time or the session, or they may have children. {to_see}"
                 ),
             ),
-            Ok(count) => self.report.finding_in_rows(
-                &rule.owner,
-                &format!("{}: {count}", rows_of(rule)),
-                &format!("{settings}{}", rule.mend),
-            ),
+            // A query changes no row: it advances a sequence.
+            Ok(count) if rule.mend.starts_with("SELECT ") => {
+                self.report.finding_of(&rule.owner, &format!("{}: {count}", rows_of(rule)), &mend);
+            }
+            Ok(count) => {
+                let finding = format!("{}: {count}\n{to_see}", rows_of(rule));
+                self.report.finding_in_rows(&rule.owner, &finding, &mend);
+            }
             Err(Refusal { message, .. }) => self.report.unchecked(&rows_of(rule), &message),
         }
         Ok(())

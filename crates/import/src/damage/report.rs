@@ -17,6 +17,11 @@ const FORMATS: &str =
 const SET_ASIDE: &str = "CREATE SCHEMA IF NOT EXISTS set_aside;\n\
     CREATE TABLE IF NOT EXISTS set_aside.rows (relation text, reason text, content jsonb, literal text);";
 
+/// Ends each transaction that changes rows. No query can tell damage from a row whose rule has changed its meaning since
+/// it was written, so only the operator may commit.
+const UNDO: &str = "-- A row may have been valid when it was written. Write COMMIT instead if these rows may change:\n\
+    ROLLBACK;";
+
 /// The outcome of [`find_damage`](super::find_damage).
 #[derive(Clone, Copy, Default, Debug)]
 pub struct Damage {
@@ -62,14 +67,15 @@ impl Report {
         }
     }
 
-    /// `mend` changes rows as `owner`. It runs without ordinary triggers and referential actions, so that it changes no others.
+    /// `mend` changes rows as `owner`, and is rolled back. It runs without ordinary triggers and referential actions, so
+    /// that it changes no others.
     pub(super) fn finding_in_rows(&mut self, owner: &str, finding: &str, mend: &str) {
         self.connect();
         if !std::mem::replace(&mut self.has_set_aside, true) {
             println!("{SET_ASIDE}\n");
         }
         let mut script = format!(
-            "BEGIN;\nSET LOCAL session_replication_role = replica;\n{FORMATS}\n{}{mend}\nCOMMIT;",
+            "BEGIN;\nSET LOCAL session_replication_role = replica;\n{FORMATS}\n{}{mend}\n{UNDO}",
             acting_as(owner)
         );
         if !owner.is_empty() {
