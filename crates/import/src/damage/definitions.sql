@@ -64,7 +64,8 @@ WITH doubt AS (
             ELSE format('DROP INDEX %s;', i.oid::regclass) END, NULL
     FROM rel JOIN pg_class i ON kind = 'index' AND i.relnamespace = rel.relnamespace AND i.relname = name
     UNION ALL
-    SELECT relation, kind, name, def, format('DROP %s %s;', upper(kind), relation),
+    -- The rows of an invalid materialized view can't be computed again, so it is not dropped.
+    SELECT relation, kind, name, def, CASE kind WHEN 'view' THEN format('DROP VIEW %s;', relation) END,
         CASE kind WHEN 'view' THEN format(E'CREATE OR REPLACE VIEW %s%s AS\n%s;', relation,
             ' WITH (' || nullif(array_to_string(reloptions, ', '), '') || ')', rtrim(def, ';')) END
     FROM (SELECT *, pg_get_viewdef(oid) AS def FROM rel WHERE kind IN ('view', 'materialized view')) v
