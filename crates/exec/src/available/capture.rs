@@ -80,7 +80,6 @@ async fn compare(
         ..WriteRecord::default()
     };
     let batches = if write.is_guarded { batches_for_triggers(stmt, used) } else { Vec::new() };
-    let first_batch = |table: u32| batches.iter().position(|batch| batch.table == table);
     let (mut seen, mut bytes, mut room, mut legends) = (Stamp::default(), 0, SHOWN_BYTES, Vec::new());
     for (storage, keys) in rows_by_storage(keys) {
         let table = stmt.catalog.table_of_storage(storage);
@@ -103,7 +102,7 @@ async fn compare(
             }
         }
         let rows = differences.finish(stmt, &used.authors.lock())?;
-        if !rows.is_empty() || first_batch(table.id.0).is_some() {
+        if !rows.is_empty() || batches.iter().any(|batch| batch.table == table.id.0) {
             // A column that is being added may get its rule or its default later.
             let known = table.columns.iter().filter(|c| !c.hidden).map(|c| c.id.0 + 1).max();
             let (stamps, next_column) = (table.columns[layout.ordinal].id.0, known.unwrap_or_default());
@@ -131,8 +130,11 @@ async fn compare(
     // The description and the batches have their own limits.
     check_size(write.encoded_len())?;
     write.tables.iter_mut().zip(legends).for_each(|(table, columns)| table.columns = columns);
-    // The BEFORE triggers of DO UPDATE edit their row during the merge, and may read the tables that came earlier.
-    write.tables.sort_by_cached_key(|table| first_batch(table.id));
+    if write.is_guarded {
+        // Policies and the BEFORE triggers of DO UPDATE run during the merge, and may read the tables that came earlier.
+        let order = used.steps.lock().tables(stmt);
+        write.tables.sort_by_cached_key(|table| order.iter().position(|id| *id == table.id));
+    }
     write.batches = batches;
     let has_rows = write.tables.iter().any(|table| !table.rows.is_empty());
     Ok(has_rows.then(|| WrittenRows { bytes: write.encode_to_vec().into(), seen }))
@@ -141,7 +143,7 @@ async fn compare(
 /// The transaction's batches, if one of their tables has row triggers.
 fn batches_for_triggers(stmt: &Statement, used: &UsedRights) -> Vec<Batch> {
     let (steps, authors) = (used.steps.lock(), used.authors.lock());
-    let tables = steps.tables().into_iter().filter_map(|id| stmt.catalog.table(TableId(id)));
+    let tables = steps.tables(stmt).into_iter().filter_map(|id| stmt.catalog.table(TableId(id)));
     let tables: Vec<_> = tables.filter(|table| has_row_triggers(table)).collect();
     let mut batches = if tables.is_empty() { Vec::new() } else { steps.recorded(stmt) };
     for (table, event) in tables.into_iter().flat_map(|table| EVENTS.map(|event| (table, event))) {

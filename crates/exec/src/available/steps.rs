@@ -238,9 +238,11 @@ impl Steps {
         stmt.deferred.set_batches(self.batches.len() as u32);
     }
 
-    /// The ids of the tables in the batches.
-    pub(super) fn tables(&self) -> BTreeSet<u32> {
-        self.batches.iter().map(|batch| batch.table).collect()
+    /// The ids of the written tables, in the order of their first batches.
+    pub(super) fn tables(&self, stmt: &Statement) -> Vec<u32> {
+        let mut known = BTreeSet::new();
+        let batches = self.batches.iter().take(stmt.deferred.batches() as usize);
+        batches.map(|batch| batch.table).filter(|table| known.insert(*table)).collect()
     }
 
     /// The batches for the write's record. There are none if they would be too large.
