@@ -207,6 +207,18 @@ impl Host for Within<'_> {
             return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message));
         }
         let stmt = self.statement();
+        // No session takes commands at a write's turn. Settings need none, as `set_config` shows.
+        if let (Some(_), StatementPlan::Session(command)) = (&stmt.turn, &planned.plan) {
+            let change = match command.as_ref() {
+                SessionStatement::Set { name, value, local } => Some((name, value.as_deref(), *local)),
+                SessionStatement::Reset(Some(name)) => Some((name, None, false)),
+                _ => None,
+            };
+            if let Some((name, value, local)) = change {
+                stmt.session.set_setting_as(None, name, value, local)?;
+                return Ok(Outcome::default());
+            }
+        }
         // A transaction that can't write has no id.
         if writes
             && (stmt.txn.id().is_none() || stmt.session.is_read_only())
