@@ -23,7 +23,6 @@ use super::stamping::{OPEN, Stamping};
 use super::steps::Batch;
 use super::sums::triggers_sum;
 use super::table::{read_rows, row_reader};
-use super::triggers::has_row_triggers;
 use crate::context::{Environment, Statement};
 use crate::dml::WRITE_ROWS;
 
@@ -140,11 +139,12 @@ async fn compare(
     Ok(has_rows.then(|| WrittenRows { bytes: write.encode_to_vec().into(), seen }))
 }
 
-/// The transaction's batches, if one of their tables has row triggers.
+/// The transaction's batches, if one of their tables has triggers. A row trigger that comes later must not find the
+/// effects of a statement trigger too early.
 fn batches_for_triggers(stmt: &Statement, used: &UsedRights) -> Vec<Batch> {
     let (steps, authors) = (used.steps.lock(), used.authors.lock());
     let tables = steps.tables(stmt).into_iter().filter_map(|id| stmt.catalog.table(TableId(id)));
-    let tables: Vec<_> = tables.filter(|table| has_row_triggers(table)).collect();
+    let tables: Vec<_> = tables.filter(|table| !table.notes.triggers.is_empty()).collect();
     let mut batches = if tables.is_empty() { Vec::new() } else { steps.recorded(stmt) };
     for (table, event) in tables.into_iter().flat_map(|table| EVENTS.map(|event| (table, event))) {
         let has_triggered = authors.have_triggered(&stmt.catalog, table, event);

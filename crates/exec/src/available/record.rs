@@ -32,7 +32,7 @@ pub(super) struct WriteRecord {
     /// The oids of the foreign keys under whose NO ACTION the transaction has left children to another parent.
     #[prost(uint32, repeated, tag = "6")]
     pub(super) handed_over: Vec<u32>,
-    /// Empty if no table has row triggers, or if they would be too large. Each of their tables has a record, perhaps
+    /// Empty if no table has triggers, or if they would be too large. Each of their tables has a record, perhaps
     /// without rows.
     #[prost(message, repeated, tag = "7")]
     pub(super) batches: Vec<Batch>,
