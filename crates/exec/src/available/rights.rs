@@ -138,8 +138,7 @@ impl UsedRights {
             stmt.note_needs(&stmt.planned.needs);
         }
         let author = self.authors.lock().note(stmt, table, layout, rows)?;
-        self.steps.lock().note(stmt, (table, layout), author, rows);
-        Ok(())
+        self.steps.lock().note(stmt, (table, layout), author, rows)
     }
 
     /// Notes that deferred triggers begin to run.

@@ -6,7 +6,7 @@ use std::slice::from_ref;
 
 use meridian_available::WRITE_BYTES_MAX;
 use meridian_catalog::{TableDesc, TableId, TriggerEvent};
-use meridian_datum::Datum;
+use meridian_datum::{Datum, Result};
 use meridian_plan::same_value;
 use prost::Message;
 
@@ -15,12 +15,16 @@ use super::stamping::Stamping;
 use crate::changes::Written;
 use crate::context::Statement;
 use crate::large;
+use crate::memory::Reservation;
 
 /// The steps that an open transaction keeps in memory.
 const OPEN_BYTES_MAX: usize = 16 * WRITE_BYTES_MAX;
 
 /// The steps that a write records. They lack the last values of each row.
 const RECORDED_BYTES_MAX: usize = 2 * WRITE_BYTES_MAX;
+
+/// About the memory of a map with a few values, without these. It is often far more than their size.
+const MAP_BYTES: usize = 320;
 
 /// Rows of one table that a statement has written together. Writes store it, so tags never change.
 ///
@@ -102,6 +106,13 @@ impl Batch {
     pub(super) fn is(&self, event: TriggerEvent) -> bool {
         self.event == event as u32
     }
+
+    /// An estimate of its memory.
+    fn held_bytes(&self) -> usize {
+        let maps = self.steps.iter().flat_map(|step| [&step.key, &step.old, &step.new, &step.moves_to]);
+        let maps = maps.filter(|map| !map.is_empty()).count();
+        size_of::<Batch>() + self.steps.len() * size_of::<Step>() + maps * MAP_BYTES + self.encoded_len()
+    }
 }
 
 impl Step {
@@ -135,6 +146,10 @@ pub(super) struct Steps {
     batches: Vec<Batch>,
     /// The size of all batches so far, also of undone ones.
     bytes: usize,
+    /// The memory of the same batches.
+    held_bytes: usize,
+    /// Charges that memory to the latest statement that has written, and to its role and its node.
+    reservation: Option<Reservation>,
     /// The ordinals that the latest update of each table has assigned.
     assigned: BTreeMap<TableId, Vec<usize>>,
     /// Those of the latest row that has passed BEFORE triggers: with its table, its key, and whether it is new.
@@ -181,7 +196,7 @@ impl Steps {
         (table, layout): (&TableDesc, &Stamping),
         author: Option<u32>,
         rows: Written<'_>,
-    ) {
+    ) -> Result<()> {
         let assigned = self.assigned.get(&table.id).filter(|_| matches!(rows, Written::Updated(..)));
         let assigned = assigned.cloned().unwrap_or_default();
         let step = |old: Option<&Vec<Datum>>, new: &[Datum]| {
@@ -198,7 +213,7 @@ impl Steps {
                 (TriggerEvent::Delete, rows.iter().map(|row| step(Some(row), row)).collect())
             }
         };
-        let Some(last) = steps.last_mut() else { return };
+        let Some(last) = steps.last_mut() else { return Ok(()) };
         let row = (table.id, last.key.clone(), event == TriggerEvent::Insert);
         let edits = self.edits.take().filter(|(of, _)| *of == row && event != TriggerEvent::Delete);
         last.edits = edits.map(|(_, edits)| edits);
@@ -218,7 +233,11 @@ impl Steps {
             all_wait,
             wait,
         };
+        let held_bytes = self.held_bytes + batch.held_bytes();
+        self.reservation.insert(stmt.memory.reservation()).grow(held_bytes)?;
+        self.held_bytes = held_bytes;
         self.push(stmt, batch);
+        Ok(())
     }
 
     /// Notes that deferred triggers begin to run.
@@ -230,7 +249,7 @@ impl Steps {
     fn push(&mut self, stmt: &Statement, batch: Batch) {
         self.bytes += batch.encoded_len();
         if self.bytes > OPEN_BYTES_MAX {
-            self.batches = Vec::new();
+            (self.batches, self.held_bytes, self.reservation) = (Vec::new(), 0, None);
             return;
         }
         self.batches.truncate(stmt.deferred.batches() as usize);
