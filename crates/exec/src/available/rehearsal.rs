@@ -159,7 +159,8 @@ impl<'a> Rehearsal<'a> {
     /// Returns the conflicts to list.
     ///
     /// # Errors
-    /// Those of [`Caller`]; 55000 or 23505 if the write lacks the effects of a trigger, and 54000 if it lacks its batches.
+    /// A trigger fails in its [`Caller`]. The write lacks the effects of a trigger (55000 or 23505), or its batches
+    /// (54000).
     pub(super) async fn run(&self) -> Result<Vec<Conflict>> {
         let is_in_doubt = |merger: &Arc<TableMerger>| {
             has_row_triggers(merger.table()) && self.fates_of(merger).any(|fate| fate.doubt.is_some())

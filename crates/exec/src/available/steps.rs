@@ -152,7 +152,7 @@ pub(super) struct Steps {
     reservation: Option<Reservation>,
     /// The ordinals that the latest update of each table has assigned.
     assigned: BTreeMap<TableId, Vec<usize>>,
-    /// Those of the latest row that has passed BEFORE triggers: with its table, its key, and whether it is new.
+    /// The edits of the latest row that has passed BEFORE triggers, with its table, its key, and whether it is new.
     edits: Option<((TableId, Values, bool), Edits)>,
     /// The author with the settings that the latest BEFORE triggers have found, which they may have changed since.
     pub(super) firing: Option<(TableId, TriggerEvent, u32)>,
