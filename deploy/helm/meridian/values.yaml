@@ -1,4 +1,5 @@
 # docs/operate/kubernetes.md explains how to grow, shrink and upgrade a cluster.
+# To keep a default, leave its key out of your values. A key without a value removes the default.
 
 # A smaller number decommissions the last nodes before their pods go.
 nodes: 3
@@ -19,6 +20,7 @@ tolerations: []
 storage:
   # Kubernetes lets no upgrade change these two.
   size: 100Gi
+  # Empty for the default class, or "-" for volumes without a class.
   className: ""
 
 resources:

@@ -23,7 +23,7 @@ metadata:
   {{- end }}
 spec:
   # For clients, which any node that is ready may serve.
-  {{- if ne .Values.service.type "ClusterIP" }}
+  {{- if ne (.Values.service.type | default "ClusterIP") "ClusterIP" }}
   type: {{ .Values.service.type }}
   {{- end }}
   selector: {app: {{ $name }}}
