@@ -75,7 +75,7 @@ impl Session {
             other => matches!(other, SessionStatement::Reset(None)),
         };
         if concerns_policies && self.portals.any(Portal::reads_under_policy) {
-            Box::pin(self.materialize_cursors()).await?;
+            Box::pin(self.read_cursors_ahead()).await?;
         }
         let tag = match statement {
             SessionStatement::Empty => {

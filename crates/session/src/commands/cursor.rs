@@ -101,8 +101,13 @@ impl Session {
         Ok(())
     }
 
-    /// The transaction is about to write. What its cursors have yet to give is made now, as it was when they were
-    /// declared.
+    /// Like [`Self::materialize_cursors`], except within a function, which may have another role or other settings than the
+    /// client. The cursors' sights hide its writes.
+    pub(crate) async fn read_cursors_ahead(&mut self) -> Result<(), SqlError> {
+        if self.txn.calls.command.is_some() { Ok(()) } else { self.materialize_cursors().await }
+    }
+
+    /// Lets the open cursors read their remaining rows.
     pub(crate) async fn materialize_cursors(&mut self) -> Result<(), SqlError> {
         let mut outcome = Ok(());
         for (name, mut portal) in self.portals.split_off(|portal| !portal.has_pending_reads()) {

@@ -111,7 +111,7 @@ impl Session {
                 || !desc.settings.is_empty()
                 || self.snapshot().reach(desc.head.id).shares_session_state)
         {
-            Box::pin(self.materialize_cursors()).await?;
+            Box::pin(self.read_cursors_ahead()).await?;
         }
         let caller = self.statement_with(params)?;
         if args.iter().any(Expr::has_effects) {

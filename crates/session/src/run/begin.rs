@@ -141,7 +141,7 @@ impl Session {
         if (moves || !next.is_read_only) && self.portals.any(Portal::has_pending_reads)
             || next.has_effects && self.portals.any(Portal::reads_under_policy)
         {
-            Box::pin(self.materialize_cursors()).await?;
+            Box::pin(self.read_cursors_ahead()).await?;
         }
         Ok(())
     }
