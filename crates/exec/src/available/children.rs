@@ -1,9 +1,10 @@
 //! The rows in which a write has chosen the parent. The actions of its foreign keys must not move them once more.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use meridian_catalog::TableDesc;
 use meridian_datum::Datum;
+use parking_lot::Mutex;
 
 use super::record::{Values, value_bytes};
 
@@ -11,9 +12,14 @@ use super::record::{Values, value_bytes};
 #[derive(Debug, Default)]
 pub(crate) struct OwnRows {
     rows: BTreeMap<(u32, Values), OwnRow>,
+    /// The unseen rows that actions have changed, in tables with several foreign keys.
+    followers: Mutex<BTreeMap<(u32, Values), SetByActions>>,
     /// See [`WriteRecord::handed_over`](super::record::WriteRecord::handed_over).
     pub(super) handed_over: Vec<u32>,
 }
+
+/// The ordinals of columns, each with the oid of a foreign key whose action has set it.
+type SetByActions = BTreeSet<(usize, u32)>;
 
 #[derive(Debug)]
 struct OwnRow {
@@ -55,6 +61,27 @@ impl OwnRows {
     /// `true` if an insertion of the write has merged into the row.
     pub(crate) fn has_met(&self, table: &TableDesc, row: &[Datum]) -> bool {
         self.rows.get(&name(table, row)).is_some_and(|own| own.has_met)
+    }
+
+    /// Notes a row as the action of the foreign key `oid` leaves it, which has set these columns.
+    pub(crate) fn note_follower(&self, table: &TableDesc, row: &[Datum], oid: u32, ordinals: &[usize]) {
+        if table.foreign_keys.len() > 1 {
+            let set = ordinals.iter().map(|at| (*at, oid));
+            self.followers.lock().entry(name(table, row)).or_default().extend(set);
+        }
+    }
+
+    /// `true` if the action of another foreign key than `oid` has set one of these columns of the row.
+    pub(crate) fn has_followed_other(
+        &self,
+        table: &TableDesc,
+        row: &[Datum],
+        oid: u32,
+        ordinals: &[usize],
+    ) -> bool {
+        let followers = self.followers.lock();
+        let set = followers.get(&name(table, row));
+        set.is_some_and(|set| set.iter().any(|(at, by)| *by != oid && ordinals.contains(at)))
     }
 
     /// `true` if the write's transaction has left children of this constraint to another parent.

@@ -268,7 +268,11 @@ async fn write_children(
         }
         for row in rows {
             if let Some(setter) = &setter {
-                changes.new.push(setter.apply(stmt, link, change, &row).await?);
+                let new = setter.apply(stmt, link, change, &row).await?;
+                if let Some(own) = stmt.turn.as_ref().and_then(|turn| turn.own_rows()) {
+                    own.note_follower(link.child(), &new, link.key().oid, setter.changed);
+                }
+                changes.new.push(new);
             }
             changes.old.push(row);
             if is_by_row {

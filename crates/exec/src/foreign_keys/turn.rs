@@ -78,7 +78,10 @@ pub(super) fn select_followers(
                 // The row was meant for a parent that has not got the key.
                 cause == Cause::Changed && rows.iter().any(is_own)
             };
-            if is_in_doubt {
+            // Another key's action has put the row under this key, so it need not belong to the old parent.
+            let has_followed =
+                |row: &TableRow| own.has_followed_other(child, row, link.key().oid, link.from());
+            if is_in_doubt || rows.iter().any(has_followed) {
                 return Err(violation(stmt, link, cause, &change.key));
             }
         }
