@@ -6,7 +6,6 @@ use std::sync::Arc;
 
 use meridian_catalog::{Authority, Object, ObjectId, Part, PolicyCommand, Privileges, TableRef};
 use meridian_datum::{Datum, Input, Observer, Result, SqlError, SqlState};
-use meridian_kv_api::Sight;
 use meridian_plan::{
     Expr, PlanContext, PlannedPolicies, PlannedStatement, plan_policies, plan_view_conditions,
 };
@@ -19,7 +18,6 @@ use super::table::evaluate;
 use crate::context::{Environment, Statement};
 use crate::foreign_keys::with_context;
 use crate::session_view::SessionView;
-use crate::sight::StatementSight;
 
 /// Makes a session without a client in the reconciler's database.
 pub type NewSession = Box<dyn Fn() -> Result<Arc<dyn SessionView>> + Send + Sync>;
@@ -250,9 +248,9 @@ impl Guard {
     }
 
     /// USING and the conditions of views, on the row that the write meets.
-    pub(super) async fn check_current(&self, stmt: &Statement, start: Sight, row: &[Datum]) -> Result<()> {
+    pub(super) async fn check_current(&self, stmt: &Statement, row: &[Datum]) -> Result<()> {
         for of in &self.conditions {
-            if !self.all_hold(stmt, start, of, &of.using, row).await? {
+            if !self.all_hold(stmt, of, &of.using, row).await? {
                 let message = format!("the row that the write meets violates {}", of.name);
                 return Err(SqlError::new(SqlState::INSUFFICIENT_PRIVILEGE, message));
             }
@@ -261,37 +259,18 @@ impl Guard {
     }
 
     /// WITH CHECK and check options, on the result of the merge.
-    pub(super) async fn check_merged(&self, stmt: &Statement, start: Sight, row: &[Datum]) -> Result<()> {
+    pub(super) async fn check_merged(&self, stmt: &Statement, row: &[Datum]) -> Result<()> {
         for of in &self.conditions {
-            if !self.all_hold(stmt, start, of, &of.checks, row).await? {
+            if !self.all_hold(stmt, of, &of.checks, row).await? {
                 return Err(SqlError::new(of.state, format!("the merged row violates {}", of.name)));
             }
         }
         Ok(())
     }
 
-    /// The tables that are merged already also have the changes of the transaction's later statements. So conditions may
-    /// hold at the write's `start` instead: the author could have changed the row first.
     async fn all_hold(
         &self,
         stmt: &Statement,
-        start: Sight,
-        of: &Conditions,
-        conditions: &[Expr],
-        row: &[Datum],
-    ) -> Result<bool> {
-        for sight in std::iter::once(Sight::Latest).chain((start != Sight::Latest).then_some(start)) {
-            if self.all_hold_at(stmt, sight, of, conditions, row).await? {
-                return Ok(true);
-            }
-        }
-        Ok(false)
-    }
-
-    async fn all_hold_at(
-        &self,
-        stmt: &Statement,
-        sight: Sight,
         of: &Conditions,
         conditions: &[Expr],
         row: &[Datum],
@@ -302,8 +281,7 @@ impl Guard {
         let mut env = self.environment(stmt);
         let inputs = self.observe(&mut env, Watched::SettingsAndSession);
         // A new statement, because each one keeps the results of its subqueries.
-        let mut as_author = stmt.nested(of.planned.clone(), env, stmt.depth).as_role(&self.user);
-        as_author.sight = StatementSight::given(sight);
+        let as_author = stmt.nested(of.planned.clone(), env, stmt.depth).as_role(&self.user);
         for condition in conditions {
             let settings = self.session.mark_settings();
             let holds = evaluate(&as_author, condition, row).await;

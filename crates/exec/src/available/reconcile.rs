@@ -202,19 +202,13 @@ impl Reconciler {
             write.is_guarded && mergers.iter().any(|merger| has_row_triggers(merger.table()));
         findings.fates = meets_triggers.then(Fates::default);
         let guards = &self.guards;
-        let before = Box::new(Statement::new(stmt.planned.clone(), stmt.within(Vec::new())));
-        if write.is_guarded && mergers.len() > 1 {
-            before.open_sight();
-        }
-        let start = before.sight();
         for (written, merger) in write.tables.iter().zip(&mergers) {
             // The owner has chosen the checks, defaults and merge functions, so they get no rights but the owner's.
             let (role, findings) = (&merger.table().owner, &mut findings);
             let owner = stmt.as_role(role);
-            let mut table = TableTurn { stmt: &owner, merger, write, written, turn, guards, start, findings };
+            let mut table = TableTurn { stmt: &owner, merger, write, written, turn, guards, findings };
             with_settings_of(stmt, role, table.apply()).await?;
         }
-        drop(before);
         let Findings { mut conflicts, transfer, mut own_rows, fates } = findings;
         if let Some(fates) = &fates {
             let rehearsal = Rehearsal { stmt, write, mergers: &mergers, guards, turn, fates };

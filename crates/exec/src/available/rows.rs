@@ -5,7 +5,7 @@ use std::sync::Arc;
 use meridian_available::merge::{RowStamps, Step};
 use meridian_catalog::{MergeRule, Privileges};
 use meridian_datum::{Datum, Result, SqlError, SqlState};
-use meridian_kv_api::{Locking, Sight};
+use meridian_kv_api::Locking;
 use meridian_plan::same_value;
 
 use super::children::OwnRows;
@@ -44,8 +44,6 @@ pub(super) struct TableTurn<'a> {
     pub(super) written: &'a TableRecord,
     pub(super) turn: &'a Turn,
     pub(super) guards: &'a Guards,
-    /// Shows the rows before the write, if that has several tables.
-    pub(super) start: Sight,
     pub(super) findings: &'a mut Findings,
 }
 
@@ -104,7 +102,7 @@ impl<'a> TableTurn<'a> {
             }
         }
         for guard in &guards {
-            guard.check_current(stmt, self.start, &current).await?;
+            guard.check_current(stmt, &current).await?;
         }
         let is_replicated = self.write.is_replicated(row, privilege);
         let doubt = self.doubt(row, has_changed, has_new_guards);
@@ -265,7 +263,7 @@ impl<'a> TableTurn<'a> {
 
     async fn check_merged(&self, guards: &[Arc<Guard>], new: &[Datum]) -> Result<()> {
         for guard in guards {
-            guard.check_merged(self.stmt, self.start, new).await?;
+            guard.check_merged(self.stmt, new).await?;
         }
         Ok(())
     }

@@ -32,7 +32,7 @@ impl TableTurn<'_> {
         let mut guards = self.guards(row, Privileges::INSERT, Deed::Change)?;
         guards.extend(self.guards(row, Privileges::UPDATE, Deed::Change)?);
         for guard in &guards {
-            guard.check_current(self.stmt, self.start, &current).await?;
+            guard.check_current(self.stmt, &current).await?;
         }
         let new = self.meet(row, &[(&Values::new(), &row.new)], &current).await?;
         self.check_merged(&guards, &new).await?;
@@ -67,7 +67,7 @@ impl TableTurn<'_> {
             false => Vec::new(),
         };
         for guard in of_later.iter().chain(&of_set) {
-            guard.check_current(self.stmt, self.start, &current).await?;
+            guard.check_current(self.stmt, &current).await?;
         }
         let [mut set, later] = upsert.changes(&row.new);
         let (assigned, mut proposed) = (self.ordinals(&[&set.new, &later.new]), None);
