@@ -59,6 +59,16 @@ fn has_row(text: &str) -> bool {
     ["ROW(", "'(", "'{\"(", "'{("].iter().any(|start| text.contains(*start))
 }
 
+/// `true` if a stored query has the whole row of an item with this alias.
+fn reads_whole_row(text: &str, alias: &str) -> bool {
+    let row = crate::parse::markers::whole_row().to_string();
+    text.match_indices(row.as_str()).any(|(at, _)| {
+        // In a select list, a mark stands between a qualifier and its name.
+        let qualifier = text[..at].trim_end_matches("\0~").strip_suffix('.');
+        qualifier.and_then(|own| own.strip_suffix(alias)).is_some_and(|before| !before.ends_with(is_letter))
+    })
+}
+
 /// `true` if a query may look for a field of this name in the whole row of a join that has the columns of `relation`.
 /// A join with a list of aliases does not count, because the list keeps its names apart from later ones.
 fn reads_field_of_join(sql: &Sql, relation: ObjectId, name: &str, snapshot: &CatalogSnapshot) -> bool {
@@ -73,7 +83,7 @@ fn reads_field_of_join(sql: &Sql, relation: ObjectId, name: &str, snapshot: &Cat
         let list = ColumnList::of(&mark.replace("\"\"", "\"")).unwrap_or_default();
         list.0.first() == Some(&Listed::IfRepeated)
             && list.0.iter().any(is_relation)
-            && sql.text.contains(&format!("{alias}.{}", crate::parse::markers::whole_row()))
+            && reads_whole_row(&sql.text, alias)
             && list.entries(snapshot, &object, &|_, own| own.to_owned()).iter().any(|(own, ..)| own == name)
     };
     let reads_names =
