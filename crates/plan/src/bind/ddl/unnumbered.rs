@@ -4,6 +4,8 @@
 //! stored as text. Neither says which columns it needs, so the guesses here err on the side of refusing. Checks,
 //! indexes, generated columns and those older views have the fields of rows by name.
 
+use std::collections::BTreeSet;
+
 use meridian_catalog::{
     CatalogSnapshot, ColumnId, ColumnList, Listed, Object, ObjectId, Part, Piece, Returns, RoutineDesc, Sql,
     TableId, pieces,
@@ -174,11 +176,12 @@ impl DdlBinder<'_> {
     /// Refuses a name for a column of a relation if it would hide a field in the whole row of a join.
     pub(super) fn refuse_namesake_in_join(&self, id: ObjectId, name: &str) -> Result<()> {
         let snapshot = self.ctx.snapshot;
-        let mut users = snapshot.users(id).iter().map(|user| user.from.0);
+        // A view is listed once for each column that it uses.
+        let users: BTreeSet<ObjectId> = snapshot.users(id).iter().map(|user| user.from.0).collect();
         let reads_field = |user: &ObjectId| {
             self.queries_of(*user).into_iter().any(|sql| reads_field_of_join(sql, id, name, snapshot))
         };
-        let Some(user) = users.find(reads_field) else { return Ok(()) };
+        let Some(user) = users.into_iter().find(reads_field) else { return Ok(()) };
         let user = self.describe((user, Part::Whole));
         let message = format!(
             "cannot name a column \"{name}\" because {user} reads the whole row of a join that has that name"
