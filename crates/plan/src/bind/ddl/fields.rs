@@ -235,7 +235,7 @@ impl DdlBinder<'_> {
             TableAction::AddColumn { column, .. } => {
                 let field = self.new_field(&[], &unused(name_of(&column.name))?, &column.data_type)?;
                 super::column::room_for_column(fields.len())?;
-                self.refuse_namesake_in_join(id, &field.name)?;
+                self.refuse_namesake_in_join(id, None, &field.name)?;
                 self.keep_spelling(id)?;
                 self.refuse_own_member(id, own, &field.ty)?;
                 let named = if let [ColumnOption::Collation(name)] = column.options.as_slice() {

@@ -73,7 +73,14 @@ fn reads_whole_row(text: &str, alias: &str) -> bool {
 
 /// `true` if a query may look for a field of this name in the whole row of a join that has the columns of `relation`.
 /// A join with a list of aliases does not count, because the list keeps its names apart from later ones.
-fn reads_field_of_join(sql: &Sql, relation: ObjectId, name: &str, snapshot: &CatalogSnapshot) -> bool {
+/// Nor does one that has merged the column `renamed` into another, or shows it under an alias.
+fn reads_field_of_join(
+    sql: &Sql,
+    relation: ObjectId,
+    renamed: Option<&str>,
+    name: &str,
+    snapshot: &CatalogSnapshot,
+) -> bool {
     let object = |number: usize| sql.refs.get(number).copied();
     let is_relation = |listed: &Listed| match listed {
         Listed::Row { reference, .. } => object(*reference).is_some_and(|(id, _)| id == relation),
@@ -83,10 +90,17 @@ fn reads_field_of_join(sql: &Sql, relation: ObjectId, name: &str, snapshot: &Cat
         let [Piece::Text(before), Piece::Columns(mark)] = pair else { return false };
         let Some((_, alias)) = before.rsplit_once(") ") else { return false };
         let list = ColumnList::of(&mark.replace("\"\"", "\"")).unwrap_or_default();
+        let entries = list.entries(snapshot, &object, &|_, own| own.to_owned());
+        let is_shown = |column: &str| {
+            entries
+                .iter()
+                .any(|(own, stored, _)| own == column && stored.is_some_and(|(id, _)| id == relation))
+        };
         list.0.first() == Some(&Listed::IfRepeated)
             && list.0.iter().any(is_relation)
             && reads_whole_row(&sql.text, alias)
-            && list.entries(snapshot, &object, &|_, own| own.to_owned()).iter().any(|(own, ..)| own == name)
+            && entries.iter().any(|(own, ..)| own == name)
+            && renamed.is_none_or(is_shown)
     };
     let reads_names =
         sql.text.contains("json") || sql.text.contains("hstore") || selects_field(&sql.text, name);
@@ -174,12 +188,20 @@ impl DdlBinder<'_> {
     }
 
     /// Refuses a name for a column of a relation if it would hide a field in the whole row of a join.
-    pub(super) fn refuse_namesake_in_join(&self, id: ObjectId, name: &str) -> Result<()> {
+    /// `renamed` is the column's present name, unless the column is new.
+    pub(super) fn refuse_namesake_in_join(
+        &self,
+        id: ObjectId,
+        renamed: Option<&str>,
+        name: &str,
+    ) -> Result<()> {
         let snapshot = self.ctx.snapshot;
         // A view is listed once for each column that it uses.
         let users: BTreeSet<ObjectId> = snapshot.users(id).iter().map(|user| user.from.0).collect();
         let reads_field = |user: &ObjectId| {
-            self.queries_of(*user).into_iter().any(|sql| reads_field_of_join(sql, id, name, snapshot))
+            self.queries_of(*user)
+                .into_iter()
+                .any(|sql| reads_field_of_join(sql, id, renamed, name, snapshot))
         };
         let Some(user) = users.into_iter().find(reads_field) else { return Ok(()) };
         let user = self.describe((user, Part::Whole));
@@ -296,11 +318,12 @@ impl DdlBinder<'_> {
         actions.iter().try_for_each(|action| match action {
             AlterAction::RenameTable { .. } => self.refuse_rename_in_text(table.id.into(), &table.name),
             AlterAction::RenameColumn { column, name, .. } if *name != table.columns[*column].name => {
-                self.refuse_namesake_in_join(table.id.into(), name)?;
-                self.refuse_field_rename(table.id.into(), &table.columns[*column].name)
+                let from: &str = &table.columns[*column].name;
+                self.refuse_namesake_in_join(table.id.into(), Some(from), name)?;
+                self.refuse_field_rename(table.id.into(), from)
             }
             AlterAction::AddColumn { column, .. } => {
-                self.refuse_namesake_in_join(table.id.into(), &column.name)
+                self.refuse_namesake_in_join(table.id.into(), None, &column.name)
             }
             _ => Ok(()),
         })

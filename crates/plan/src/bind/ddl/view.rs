@@ -52,7 +52,7 @@ impl DdlBinder<'_> {
         let Some(known) = known else { return Ok(Ddl::CreateObject(Object::View(Arc::new(view)))) };
         check_columns(&known.columns, &view.columns)?;
         for column in view.columns.iter().skip(known.columns.len()) {
-            self.refuse_namesake_in_join(known.head.id, &column.name)?;
+            self.refuse_namesake_in_join(known.head.id, None, &column.name)?;
         }
         // Views of earlier releases may lack the collations of their columns, and get them in this way.
         let differs = |at: &usize| {
@@ -174,7 +174,7 @@ impl DdlBinder<'_> {
                     return Err(SqlError::new(SqlState::DUPLICATE_COLUMN, message));
                 }
                 self.refuse_field_rename(view.head.id, from)?;
-                self.refuse_namesake_in_join(view.head.id, to)?;
+                self.refuse_namesake_in_join(view.head.id, Some(from.as_str()), to)?;
                 next.columns[column].name.clone_from(to);
             }
             ViewAction::SetSchema(name) => {
