@@ -229,6 +229,7 @@ impl DdlBinder<'_> {
             TableAction::RenameColumn { from, to } => {
                 let (at, name) = (find(&name_of(from))?, unused(name_of(to))?);
                 self.refuse_field_rename(id, &fields[at].name)?;
+                self.refuse_namesake_in_join(id, Some(&fields[at].name), &name)?;
                 self.keep_spelling(id)?;
                 fields[at].name = name;
             }
