@@ -21,6 +21,15 @@
 {{- if $found }}true{{ end }}
 {{- end }}
 
+{{/* "true" if the job that initialises the cluster has yet to succeed. */}}
+{{- define "meridian.awaitsInit" -}}
+{{- $found := false }}
+{{- range (lookup "batch/v1" "Job" .Release.Namespace "").items }}
+{{- if and (eq (dig "metadata" "labels" "initialises" "" .) (include "meridian.name" $)) (not .status.succeeded) }}{{ $found = true }}{{ end }}
+{{- end }}
+{{- if $found }}true{{ end }}
+{{- end }}
+
 {{/* The names in a node's certificate, as JSON. A wildcard needs two labels after it, so the pods are listed. */}}
 {{- define "meridian.hosts" -}}
 {{- $name := include "meridian.name" . }}

@@ -1,10 +1,7 @@
 {{- if .Values.setup.enabled }}
 {{- $name := include "meridian.name" . }}
 {{- /* An upgrade takes over the init of a first install that never came up. */}}
-{{- $initialises := and .Release.IsInstall (not (include "meridian.hasVolumes" .)) }}
-{{- range (lookup "batch/v1" "Job" .Release.Namespace "").items }}
-{{- if and (eq (dig "metadata" "labels" "initialises" "" .) $name) (not .status.succeeded) }}{{ $initialises = true }}{{ end }}
-{{- end }}
+{{- $initialises := or (and .Release.IsInstall (not (include "meridian.hasVolumes" .))) (eq (include "meridian.awaitsInit" .) "true") }}
 {{- /* Helm drops a value that is left blank, and the job would get "<nil>". */}}
 {{- $backups := merge (dict) .Values.backups (dict "location" "" "every" "" "keep" "") }}
 # It is no hook: `--wait` runs those once the pods are ready, and they are not before the init.

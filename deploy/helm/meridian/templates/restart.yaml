@@ -1,7 +1,8 @@
 {{- /*
 Kubernetes replaces the last pod first and waits until it is ready, which it can't be while the others fail to start. So if
-no node runs, this hook removes the StatefulSet with its pods, and the upgrade makes it anew. Helm deletes the object of a
-hook's name before it makes the hook.
+no node of a first install runs, this hook removes the StatefulSet with its pods, and the upgrade makes it anew. Helm
+deletes the object of a hook's name before it makes the hook. A cluster with data keeps its StatefulSet, which guards the
+number of nodes and the volumes.
 */}}
 {{- $name := include "meridian.name" . }}
 {{- $stuck := list }}
@@ -15,7 +16,7 @@ hook's name before it makes the hook.
 {{- end }}
 {{- $set := lookup "apps/v1" "StatefulSet" .Release.Namespace $name }}
 {{- $keepsClaims := eq (dig "spec" "persistentVolumeClaimRetentionPolicy" "whenDeleted" "Retain" $set) "Retain" }}
-{{- if and $stuck (not (has false $stuck)) $keepsClaims }}
+{{- if and $stuck (not (has false $stuck)) $keepsClaims (include "meridian.awaitsInit" .) }}
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
