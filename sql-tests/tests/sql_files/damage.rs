@@ -183,6 +183,64 @@ async fn each_removed_row_is_set_aside_in_full() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn no_nested_row_goes_without_a_copy() {
+    let cluster = Cluster::start(ClusterKind::Demo, "damage-nested").await;
+    let url = cluster.url(0);
+    let client = connect(&url).await.unwrap();
+    let nest = |child: &str, parent: &str| {
+        format!(
+            "CREATE TABLE {child} (id int, k int, PRIMARY KEY (id, k))
+                INTERLEAVE IN PARENT {parent} ON DELETE CASCADE"
+        )
+    };
+    for statement in [
+        "CREATE TYPE step AS ENUM ('0')",
+        "CREATE FUNCTION share(int) RETURNS int IMMUTABLE LANGUAGE plpgsql
+            AS 'BEGIN RETURN $1 / cardinality(enum_range(NULL::public.step)); END'",
+        "CREATE TABLE shop (id int PRIMARY KEY CHECK (share(id) > 0))",
+        "INSERT INTO shop VALUES (1)",
+        nest("cart", "shop").as_str(),
+        "INSERT INTO cart VALUES (1, 1)",
+        "ALTER TABLE cart RENAME id TO shop",
+        nest("till", "shop").as_str(),
+        "INSERT INTO till VALUES (1, 1)",
+        "ALTER TABLE till ADD FOREIGN KEY (id) REFERENCES shop ON DELETE CASCADE NOT VALID",
+        // The second account becomes an orphan when the first one's address goes.
+        "CREATE TABLE account (id int PRIMARY KEY, payer int, k int)",
+        "INSERT INTO account VALUES (1, 2, 2), (2, 1, 1)",
+        nest("address", "account").as_str(),
+        "INSERT INTO address VALUES (1, 1), (2, 1), (2, 2)",
+        "ALTER TABLE account ADD FOREIGN KEY (payer, k) REFERENCES address",
+        "SET session_replication_role = replica",
+        "DELETE FROM address WHERE k = 2",
+        "RESET session_replication_role",
+        "CREATE TABLE lot (n int, id int) PARTITION BY LIST (share(n))",
+        "CREATE TABLE lot_2 PARTITION OF lot FOR VALUES IN (2)",
+        "CREATE TABLE lot_4 PARTITION OF lot FOR VALUES IN (4)",
+        "ALTER TABLE lot_4 ADD PRIMARY KEY (id)",
+        "INSERT INTO lot VALUES (4, 1)",
+        nest("bid", "lot_4").as_str(),
+        "INSERT INTO bid VALUES (1, 1)",
+        "ALTER TYPE step ADD VALUE '1'",
+    ] {
+        client.batch_execute(statement).await.unwrap();
+    }
+
+    let (status, script) = survey(&url);
+    assert_eq!(status, Some(1), "{script}");
+    for statement in approved(&script).split_inclusive(";\n") {
+        client.batch_execute(statement).await.unwrap();
+    }
+    let rows =
+        "SELECT concat_ws(' ', (SELECT count(*) FROM public.address), (SELECT count(*) FROM public.bid),
+        (SELECT string_agg(relation, ' ' ORDER BY relation) FROM set_aside.rows))";
+    assert_eq!(
+        client.query_one(rows, &[]).await.unwrap().get::<_, String>(0),
+        "1 1 public.account public.address public.cart public.shop public.till"
+    );
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_moved_row_keeps_its_region() {
     let cluster = Cluster::start(ClusterKind::World, "damage-region").await;
     let url = cluster.url(0);

@@ -69,10 +69,10 @@ WITH RECURSIVE rel AS (
     WHERE contype = 'p' AND relkind = 'r' GROUP BY conrelid, conkey
 ), nest AS (
     -- The rows of a nested table go with their parent even for a replica. The catalog shows only a key of this form.
+    -- Its columns may have been renamed, and a declared key that is NOT VALID may stand for it.
     SELECT DISTINCT confrelid AS parent, conrelid AS child
     FROM pg_constraint k JOIN primary_key own ON own.oid = conrelid JOIN primary_key its ON its.oid = confrelid
-    WHERE contype = 'f' AND confdeltype = 'c' AND convalidated AND confkey = its.conkey
-        AND k.conkey = own.conkey[:cardinality(confkey)] AND its.names = own.names[:cardinality(confkey)]
+    WHERE contype = 'f' AND confdeltype = 'c' AND confkey = its.conkey AND k.conkey = own.conkey[:cardinality(confkey)]
 ), beneath (oid, child, path) AS (
     SELECT parent, child, ARRAY[parent, child] FROM nest WHERE parent <> child
     UNION ALL
@@ -129,7 +129,8 @@ WITH RECURSIVE rel AS (
         AND NOT EXISTS (SELECT FROM pg_constraint own WHERE own.conrelid = h.inhrelid AND own.conname = k.conname))
     UNION ALL
     SELECT rel.oid, 0, 'row', 'belong to another partition', condition,
-        CASE WHEN EXISTS (SELECT FROM pg_partition_ancestors(rel.oid) a (relid)
+        -- Nested rows can't follow their parent into another partition.
+        CASE WHEN rel.oid IN (SELECT nest.parent FROM nest) OR EXISTS (SELECT FROM pg_partition_ancestors(rel.oid) a (relid)
             WHERE a.relid::text IN (SELECT s.relation FROM listed s WHERE s.kind = 'partition key')) THEN '' ELSE
         format(E'WITH gone AS (DELETE FROM %s WHERE %s RETURNING *%7$s),\n'
             'saved AS (INSERT INTO set_aside.rows\n'
@@ -213,12 +214,18 @@ WITH RECURSIVE rel AS (
     GROUP BY rel.oid, rel.name, parent.oid, parent.name, parent.source, k.conname, k.confmatchtype
 )
 SELECT rel.oid, parent, scope, name, source, what, condition,
-    coalesce(mend, concat(
-        (SELECT string_agg(format(removal || E'\n', 'ONLY ' || child::regclass::text,
-                format('(%s) IN (SELECT %1$s FROM %s WHERE %s)', array_to_string(names, ', '), source, condition),
-                child::regclass, 'go with their parent'), '' ORDER BY cardinality(path) DESC, child)
-         FROM beneath b JOIN primary_key USING (oid) WHERE b.oid = rel.oid),
-        format(removal, source, condition, name, what))),
+    coalesce(mend,
+        -- The parents are chosen once, because more of them may meet the condition when children are gone.
+        (SELECT format(E'CREATE TABLE set_aside.parents AS SELECT ctid::text AS "its place", %s FROM %s WHERE %s;\n'
+                '%s\n%s\nDROP TABLE set_aside.parents;', array_to_string(its.names, ', '), source, condition,
+            string_agg(format(removal, 'ONLY ' || child::regclass::text,
+                format('(%s) IN (SELECT %s FROM set_aside.parents)', array_to_string(own.names[:cardinality(its.names)], ', '),
+                    array_to_string(its.names, ', ')),
+                child::regclass, 'go with their parent'), E'\n' ORDER BY cardinality(path) DESC, child),
+            format(removal, source, 'ctid::text IN (SELECT "its place" FROM set_aside.parents)', name, what))
+         FROM beneath b JOIN primary_key its ON its.oid = b.oid JOIN primary_key own ON own.oid = child
+         WHERE b.oid = rel.oid GROUP BY its.names),
+        format(removal, source, condition, name, what)),
     (SELECT rolname FROM pg_roles WHERE pg_roles.oid = relowner AND NOT rolsuper)
 FROM rule JOIN rel USING (oid),
     -- JSON is easy to search, but only the row's text keeps each value exactly.
