@@ -42,6 +42,7 @@ async fn an_unedited_script_changes_no_row() {
         "CREATE TABLE letter (stage stage CHECK (stage::text = 'sent'))",
         "INSERT INTO letter VALUES ('sent')",
         "ALTER TYPE stage RENAME VALUE 'sent' TO 'posted'",
+        "SET default_transaction_isolation = 'read committed'",
     ] {
         client.batch_execute(statement).await.unwrap();
     }
@@ -49,6 +50,10 @@ async fn an_unedited_script_changes_no_row() {
     let (status, script) = survey(&url);
     assert_eq!(status, Some(1), "{script}");
     for statement in sql_of(&script).split_inclusive(";\n") {
+        if statement.ends_with("ROLLBACK;\n") {
+            let level = client.query_one("SHOW transaction_isolation", &[]).await.unwrap();
+            assert_eq!(level.get::<_, String>(0), "serializable");
+        }
         client.batch_execute(statement).await.unwrap();
     }
     let left = "SELECT concat_ws(' ', (SELECT count(*) FROM public.load), (SELECT count(*) FROM public.box),

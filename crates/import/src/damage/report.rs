@@ -68,14 +68,16 @@ impl Report {
     }
 
     /// `mend` changes rows as `owner`, and is rolled back. It runs without ordinary triggers and referential actions, so
-    /// that it changes no others.
+    /// that it changes no others. It is serializable, because a weaker level would remove rows that others have written
+    /// since it copied them.
     pub(super) fn finding_in_rows(&mut self, owner: &str, finding: &str, mend: &str) {
         self.connect();
         if !std::mem::replace(&mut self.has_set_aside, true) {
             println!("{SET_ASIDE}\n");
         }
         let mut script = format!(
-            "BEGIN;\nSET LOCAL session_replication_role = replica;\n{FORMATS}\n{}{mend}\n{UNDO}",
+            "BEGIN ISOLATION LEVEL SERIALIZABLE;\nSET LOCAL session_replication_role = replica;\n\
+            {FORMATS}\n{}{mend}\n{UNDO}",
             acting_as(owner)
         );
         if !owner.is_empty() {
