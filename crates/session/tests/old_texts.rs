@@ -72,6 +72,23 @@ async fn doubtful_definitions_are_listed_and_can_be_dropped() {
     assert_eq!(run(&mut s, list).await, "[kind | name | setting]\nSELECT 0\n");
 }
 
+#[tokio::test]
+async fn a_definition_that_works_in_some_sessions_is_not_invalid() {
+    let world = World::new().await;
+    let mut s = world.session().await;
+    let setup =
+        "create type mood as enum ('other'); create schema tenant; create type tenant.mood as enum ('fine');
+        create table t (id int primary key, n int, m tenant.mood)";
+    run(&mut s, setup).await;
+    let checks = [("by_day", "make_date(2002, 1, id) > '31/12/2001'"), ("by_path", "m <> 'fine'::mood")];
+    store(&world, "1", &checks).await;
+    run(&mut s, "alter table t set schema tenant").await;
+    assert_eq!(
+        run(&mut s, "select name, setting from meridian.stored_expressions()").await,
+        "[name | setting]\nby_day | DateStyle\nby_path | search_path\nSELECT 2\n"
+    );
+}
+
 /// Changes the text of a view. `edit` also gets the number of a mark for the first column of `la`.
 async fn store_view(world: &World, name: &str, edit: impl FnOnce(&str, usize) -> String) {
     let la = table(world, "la").await;

@@ -40,13 +40,15 @@ pub fn doubtful_definitions(
     let mut survey = Survey {
         snapshot,
         database: snapshot.database_by_id(database).map_or("", |own| own.name.as_str()),
-        all_schemas: schemas.iter().map(|schema| schema.name.clone()).collect(),
+        all_schemas: Vec::new(),
         object: String::new(),
         doubts: Vec::new(),
     };
     // Views within views need the planner's large stack.
     stacker::grow(DEEP_STACK, || {
-        for schema in schemas {
+        for schema in &schemas {
+            survey.all_schemas = schemas.iter().map(|any| any.name.clone()).collect();
+            survey.all_schemas.sort_by_key(|name| *name != schema.name);
             for table in snapshot.tables_in(schema.id) {
                 check()?;
                 survey.table(table);
@@ -97,6 +99,7 @@ impl Reading {
 struct Survey<'a> {
     snapshot: &'a CatalogSnapshot,
     database: &'a str,
+    /// Begins with the object's own schema, because tenants' schemas have objects of the same names.
     all_schemas: Vec<String>,
     /// The name of the object that is being examined.
     object: String,
@@ -238,6 +241,11 @@ impl Survey<'_> {
             contain(|| bind(&ctx))
         };
         let usual = EvalContext::new(TimeZone::Utc, 0, 0);
+        let ordered = |order: DateOrder| {
+            let mut eval = EvalContext::new(TimeZone::Utc, 0, 0);
+            eval.date_style = Observed::new(DateStyle { order, ..DateStyle::default() });
+            eval
+        };
         let (mut reasons, mut path) = (Vec::new(), &[][..]);
         let first = read(&usual, path).or_else(|_| {
             reasons.push("search_path");
@@ -246,15 +254,30 @@ impl Survey<'_> {
         });
         let first = match first {
             Ok(first) => first,
-            Err(error) => return self.note(kind, name, "invalid", Some(error)),
+            Err(error) => {
+                // A literal such as '31/12/2020' works in the sessions that have its order of fields.
+                let is_valid = |path: &[String]| {
+                    [DateOrder::Dmy, DateOrder::Ymd]
+                        .into_iter()
+                        .any(|order| read(&ordered(order), path).is_ok())
+                };
+                if is_valid(&[]) {
+                    reasons.clear();
+                } else if !is_valid(path) {
+                    return self.note(kind, name, "invalid", Some(error));
+                }
+                reasons.push("DateStyle");
+                for reason in reasons {
+                    self.note(kind, name, reason, None);
+                }
+                return;
+            }
         };
         reasons.extend((first.has_guessed && path.is_empty()).then_some("guessed"));
         reasons.extend(first.has_stray_marks.then_some("renames"));
         if !first.times.is_empty() {
             let zoned = EvalContext::new(TimeZone::parse("+5").expect("an offset is a zone"), 0, 0);
-            let mut day_first = EvalContext::new(TimeZone::Utc, 0, 0);
-            day_first.date_style = Observed::new(DateStyle { order: DateOrder::Dmy, ..DateStyle::default() });
-            for (setting, eval) in [("TimeZone", zoned), ("DateStyle", day_first)] {
+            for (setting, eval) in [("TimeZone", zoned), ("DateStyle", ordered(DateOrder::Dmy))] {
                 if !read(&eval, path).is_ok_and(|again| again.times == first.times) {
                     reasons.push(setting);
                 }
