@@ -119,7 +119,7 @@ impl DdlBinder<'_> {
         let nesting = (is_enforced && parent.family().is_none()).then(|| check_nesting(d, primary, &parent));
         let layout = match (nesting, joining) {
             (Some(Ok(())), Ok(())) => NewLayout::FamilyIfEmpty,
-            (Some(nesting), Err(_)) if c.options.partition_by.is_none() => {
+            (Some(nesting), Err(_)) if c.options.partition_by.is_none() && parent.partitioning.is_none() => {
                 nesting.map(|()| NewLayout::Nested)?
             }
             (_, joining) => joining.map(|()| NewLayout::Family)?,
