@@ -6,10 +6,10 @@ import shutil
 import socket
 from pathlib import Path
 
-from clusters import await_that
 from nodes import Cluster, Node, run
 from prometheus import ROOT
 from scenario import Run, Skipped, provokes
+from waiting import await_that
 
 
 def fill(node: Node, table: str, rows: int) -> None:

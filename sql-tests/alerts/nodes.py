@@ -10,8 +10,8 @@ from pathlib import Path
 from typing import IO, Any, NamedTuple
 
 from client import SUCCESS, Session
-from clusters import PATIENCE_SECONDS, Refused, await_that
 from prometheus import Prometheus, fetch
+from waiting import PATIENCE_SECONDS, Refused, await_that
 
 
 class Site(NamedTuple):

@@ -8,9 +8,9 @@ from pathlib import Path
 from typing import Any, NamedTuple
 
 from client import SUCCESS
-from clusters import PATIENCE_SECONDS, Refused, await_that, holds_within
 from nodes import Cluster, Node, Site
 from prometheus import PREFIX
+from waiting import PATIENCE_SECONDS, Refused, await_that, holds_within
 
 
 class Skipped(Exception):

@@ -1,8 +1,8 @@
 """Faults between regions and between sites."""
 
-from clusters import await_that
 from nodes import Node
 from scenario import Run, provokes
+from waiting import await_that
 
 
 def await_true(node: Node, query: str) -> None:

@@ -2,9 +2,9 @@
 
 import shutil
 
-from clusters import await_that
 from nodes import Cluster, Node
 from scenario import Run, provokes
+from waiting import await_that
 
 
 def await_value(node: Node, query: str) -> str:

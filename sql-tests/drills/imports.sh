@@ -66,7 +66,7 @@ echo "kills"
 for words in 'is created' 'copying the schema' 'making slot'; do killed_at "$words" start --leave-behind; done
 step 0 start --leave-behind
 step 0 status
-grep -q '^tables \([1-9]\) of \1, rows about .*, lag ' said
+grep -q '^tables \([1-9][0-9]*\) of \1, rows about .*, lag ' said
 sql "$shop" <<'SQL'
 -- The application can still change every table, also a new one without a key.
 UPDATE kinds SET n = n / 3, at = at + '1 day' WHERE id IN (6, 7); UPDATE derived SET more = 4; UPDATE documents SET body = '[2]';

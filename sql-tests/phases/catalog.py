@@ -163,8 +163,10 @@ def scripts(server: Path) -> Iterator[Phase]:
     keys = f'MERIDIAN_BEFORE="$({before})" PORT=$port sql-tests/drills/keys'
     yield check("key services", keys, ALL_CORES, after=["build of 0.3"])
 
-    # A release cannot vary its thresholds, so this takes the demo build.
+    # A release cannot vary its thresholds, so these take the demo build.
     yield Phase("all variants", DRILLS, 'make variants A="--port $port"', 1, minutes_max=600)
+    beyond = "small,nodes=1 remote,eager scripts:thresholds --seeds 1-3"
+    yield Phase("random scripts beyond thresholds", DRILLS, f'make variants A="--port $port {beyond}"', 1)
     # Without the variant, a load that this machine can bear keeps to the first loop.
     large = "MERIDIAN_CORES=32 MERIDIAN_VARIANTS=plain,only=FILL_IN_ORDER"
     faults = f"{large} make t PROFILE=demo T='sql-tests/tests faults::' A=--test-threads=2"
@@ -212,8 +214,6 @@ def scripts(server: Path) -> Iterator[Phase]:
     yield compare("random scripts of fixed seeds", "scripts 1 4", 0.8)
     yield vary("random statements in families", "wrapped:family statements --seeds 1-4")
     yield vary("cached statements and random scripts in families", "wrapped:family cache scripts")
-    deals = "small,nodes=1 remote,eager"
-    yield vary("random scripts beyond thresholds", f"{deals} scripts:thresholds --seeds 1-3")
     yield compare("errors, effects and locked rows", "evaluation 1 6", 0.8)
     yield compare("every setting by every route", "scripts 1 1 settings", 0.8)
     files = "instead_of.slt composites.slt time_zones.slt"
