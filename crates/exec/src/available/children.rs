@@ -18,7 +18,7 @@ pub(crate) struct OwnRows {
     pub(super) handed_over: Vec<u32>,
 }
 
-/// The ordinals of columns, each with the oid of a foreign key whose action has set it.
+/// The ordinals of columns, each with the oid of a foreign key whose action has changed it.
 type SetByActions = BTreeSet<(usize, u32)>;
 
 #[derive(Debug)]
@@ -63,15 +63,26 @@ impl OwnRows {
         self.rows.get(&name(table, row)).is_some_and(|own| own.has_met)
     }
 
-    /// Notes a row as the action of the foreign key `oid` leaves it, which has set these columns.
-    pub(crate) fn note_follower(&self, table: &TableDesc, row: &[Datum], oid: u32, ordinals: &[usize]) {
-        if table.foreign_keys.len() > 1 {
-            let set = ordinals.iter().map(|at| (*at, oid));
-            self.followers.lock().entry(name(table, row)).or_default().extend(set);
+    /// Notes that the action of the foreign key `oid` has set these columns of a row.
+    pub(crate) fn note_follower(
+        &self,
+        table: &TableDesc,
+        [old, new]: [&[Datum]; 2],
+        oid: u32,
+        ordinals: &[usize],
+    ) {
+        if table.foreign_keys.len() < 2 {
+            return;
         }
+        let mut followers = self.followers.lock();
+        // The action may change the primary key, which names the row.
+        let mut set = followers.get(&name(table, old)).cloned().unwrap_or_default();
+        // A column that keeps its value, such as a tenant's, brings the row under no other parent.
+        set.extend(ordinals.iter().filter(|at| old[**at] != new[**at]).map(|at| (*at, oid)));
+        followers.entry(name(table, new)).or_default().extend(set);
     }
 
-    /// `true` if the action of another foreign key than `oid` has set one of these columns of the row.
+    /// `true` if the action of another foreign key than `oid` has changed one of these columns of the row.
     pub(crate) fn has_followed_other(
         &self,
         table: &TableDesc,

@@ -270,7 +270,7 @@ async fn write_children(
             if let Some(setter) = &setter {
                 let new = setter.apply(stmt, link, change, &row).await?;
                 if let Some(own) = stmt.turn.as_ref().and_then(|turn| turn.own_rows()) {
-                    own.note_follower(link.child(), &new, link.key().oid, setter.changed);
+                    own.note_follower(link.child(), [&row[..], &new[..]], link.key().oid, setter.changed);
                 }
                 changes.new.push(new);
             }
