@@ -14,12 +14,17 @@ pub(crate) struct OwnRows {
     rows: BTreeMap<(u32, Values), OwnRow>,
     /// The unseen rows that actions have changed, in tables with several foreign keys.
     followers: Mutex<BTreeMap<(u32, Values), SetByActions>>,
+    /// By foreign key and old key, the new keys of the rows that the action of a shorter foreign key has moved.
+    departures: Mutex<BTreeMap<(u32, Reference), BTreeSet<Reference>>>,
     /// See [`WriteRecord::handed_over`](super::record::WriteRecord::handed_over).
     pub(super) handed_over: Vec<u32>,
 }
 
 /// The ordinals of columns, each with the oid of a foreign key whose action has changed it.
 type SetByActions = BTreeSet<(usize, u32)>;
+
+/// A row's values in the columns of a foreign key.
+type Reference = Vec<Datum>;
 
 #[derive(Debug)]
 struct OwnRow {
@@ -80,6 +85,22 @@ impl OwnRows {
         // A column that keeps its value, such as a tenant's, brings the row under no other parent.
         set.extend(ordinals.iter().filter(|at| old[**at] != new[**at]).map(|at| (*at, oid)));
         followers.entry(name(table, new)).or_default().extend(set);
+        for key in table.foreign_keys.iter().filter(|key| key.columns.len() > ordinals.len()) {
+            let columns: Vec<usize> = key.columns.iter().map(|id| table.ordinal(*id)).collect();
+            let [from, to] =
+                [old, new].map(|row| columns.iter().map(|at| row[*at].clone()).collect::<Reference>());
+            if ordinals.iter().all(|at| columns.contains(at)) && from != to && !to.iter().any(Datum::is_null)
+            {
+                self.departures.lock().entry((key.oid, from)).or_default().insert(to);
+            }
+        }
+    }
+
+    /// `true` if an action has taken a row from this `key` of the foreign key `oid` to another one than `next`.
+    pub(crate) fn has_strayed(&self, oid: u32, key: &[Datum], next: Option<&[Datum]>) -> bool {
+        let departures = self.departures.lock();
+        let keys = departures.get(&(oid, key.to_vec()));
+        keys.is_some_and(|keys| keys.iter().any(|to| Some(to.as_slice()) != next))
     }
 
     /// `true` if the action of another foreign key than `oid` has changed one of these columns of the row.

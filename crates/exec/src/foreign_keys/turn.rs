@@ -28,6 +28,12 @@ impl KeyEvent {
         if self.action() == KeyAction::NoAction && may_hand_over {
             return Ok(Vec::new());
         }
+        for change in &self.keys {
+            // A row that has left ahead of its parent is out of this action's reach, and may be under another parent.
+            if own.is_some_and(|own| own.has_strayed(link.key().oid, &change.key, change.next.as_deref())) {
+                return Err(violation(stmt, &link, self.cause, &change.key));
+            }
+        }
         let keys = self.keys.iter().map(|change| change.key.clone()).collect();
         let mut gone = link.without_parent(stmt, Side::Parent, keys).await?;
         gone.sort_unstable();
