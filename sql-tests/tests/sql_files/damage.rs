@@ -54,6 +54,11 @@ async fn an_unedited_script_changes_no_row() {
             let level = client.query_one("SHOW transaction_isolation", &[]).await.unwrap();
             assert_eq!(level.get::<_, String>(0), "serializable");
         }
+        if statement.starts_with("SELECT pg_catalog.setval") {
+            let rival = connect(&url).await.unwrap();
+            rival.batch_execute("SET lock_timeout = 1").await.unwrap();
+            rival.batch_execute("SELECT nextval('public.load_id_seq')").await.unwrap_err();
+        }
         client.batch_execute(statement).await.unwrap();
     }
     let left = "SELECT concat_ws(' ', (SELECT count(*) FROM public.load), (SELECT count(*) FROM public.box),

@@ -296,8 +296,8 @@ impl Survey<'_> {
                     "{count} do so now, but that may depend on the time or the session, or they may have children. {to_see}"
                 ),
             ),
-            // A query changes no row: it advances a sequence.
-            Ok(count) if rule.mend.starts_with("SELECT ") => {
+            // The mend of a sequence changes no row.
+            Ok(count) if rule.mend.starts_with("ALTER SEQUENCE ") => {
                 self.report.finding_of(&rule.owner, &format!("{}: {count}", rows_of(rule)), &mend);
             }
             Ok(count) => {

@@ -152,7 +152,9 @@ WITH RECURSIVE rel AS (
     UNION ALL
     SELECT col.oid, 0, CASE relkind WHEN 'r' THEN 'row' ELSE 'table' END,
         format('have a value in %I that the sequence %s will give again', attname, s.seqrelid::regclass), condition,
-        format('SELECT pg_catalog.setval(%L, pg_catalog.max(%I)) FROM %s WHERE %s;', s.seqrelid::regclass, attname,
+        -- A change of the step holds up `nextval`. Otherwise the sequence could pass the maximum during the scan, and go back.
+        format(E'ALTER SEQUENCE %s INCREMENT BY 2; ALTER SEQUENCE %1$s INCREMENT BY 1;\n'
+            'SELECT pg_catalog.setval(%1$L, pg_catalog.max(%I)) FROM %s WHERE %s;', s.seqrelid::regclass, attname,
             source, condition)
     FROM col JOIN pg_depend d ON d.classid = 'pg_class'::regclass AND d.refobjid = col.oid AND d.refobjsubid = attnum
         JOIN pg_sequence s ON s.seqrelid = d.objid AND s.seqincrement = 1 AND NOT s.seqcycle,
