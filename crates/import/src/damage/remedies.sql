@@ -6,7 +6,9 @@
 --   8      drop the foreign keys that refer to the table or its ancestors, and replace its rows by the sound ones
 --   9      add those foreign keys again
 WITH rel AS (
-    SELECT oid, relkind, oid::regclass::text AS name, coalesce(pg_partition_root(oid), oid::regclass) AS root
+    SELECT oid, relkind, oid::regclass::text AS name, coalesce(pg_partition_root(oid), oid::regclass) AS root,
+        -- New rows of an available table would lack the siblings of the old ones, and the copies' pending updates.
+        oid::regclass::text NOT IN (SELECT format('%I.%I', schema_name, table_name) FROM meridian.available_tables) AS may_refill
     FROM pg_class WHERE oid = current_setting('damage.relation')::regclass
 ), col AS (
     SELECT attnum, attname, quote_ident(attname) AS name, atttypid, attgenerated = '' AS is_written,
@@ -48,7 +50,7 @@ SELECT CASE relkind WHEN 'm' THEN 'SELECT 0' ELSE format('SELECT count(ROW(%s)::
     CASE relkind WHEN 'm' THEN format('REFRESH MATERIALIZED VIEW %s;', name) ELSE
         format(E'ALTER TABLE %s ADD COLUMN "to rewrite" float8 DEFAULT pg_catalog.random();\n'
             'ALTER TABLE %1$s DROP COLUMN "to rewrite";', root) END,
-    format(E'CREATE TABLE set_aside.sound AS SELECT %s FROM ONLY %s WITH NO DATA;\nDO %L;', written, name, format(
+    CASE WHEN may_refill THEN format(E'CREATE TABLE set_aside.sound AS SELECT %s FROM ONLY %s WITH NO DATA;\nDO %L;', written, name, format(
         E'DECLARE "its key" record; "its values" jsonb; BEGIN\n'
         'FOR "its key" IN SELECT %s FROM ONLY %s LOOP BEGIN\n'
         '  INSERT INTO set_aside.sound SELECT %3$s FROM ONLY %2$s t WHERE %4$s;\n'
@@ -58,10 +60,10 @@ SELECT CASE relkind WHEN 'm' THEN 'SELECT 0' ELSE format('SELECT count(ROW(%s)::
         keys, name, written, lookup,
         (SELECT string_agg(format(E'  BEGIN "its values" := "its values" || (SELECT pg_catalog.jsonb_build_object(%L, t.%s) '
             'FROM ONLY %s t WHERE %s); EXCEPTION WHEN data_corrupted THEN NULL; END;\n', attname, col.name, rel.name, lookup),
-            '' ORDER BY attnum) FROM col WHERE is_written))),
-    CASE WHEN sound_keys IS NOT NULL THEN
+            '' ORDER BY attnum) FROM col WHERE is_written))) END,
+    CASE WHEN may_refill AND sound_keys IS NOT NULL THEN
         format(sift, written, name, format('ONLY %s WHERE %s', name, sound_keys), others, 'unreadable') END,
-    format(sift, written, name, numbered || ' = 1', written, 'repeat the primary key'),
+    CASE WHEN may_refill THEN format(sift, written, name, numbered || ' = 1', written, 'repeat the primary key') END,
     format(E'%sTRUNCATE ONLY %s;\nINSERT INTO %2$s (%s) OVERRIDING SYSTEM VALUE TABLE set_aside.sound;\n'
         'DROP TABLE set_aside.sound;', drops, name, written),
     adds
