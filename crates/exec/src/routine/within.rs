@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use async_trait::async_trait;
-use meridian_catalog::RoutineDesc;
+use meridian_catalog::{CatalogSnapshot, RoutineDesc};
 use meridian_datum::{Datum, Input, Result, SqlError, SqlState};
 use meridian_kv_api::{KvTxn, Savepoint, Sight};
 use meridian_plan::planned::CommandTag;
@@ -94,6 +94,16 @@ impl Drop for Within<'_> {
     }
 }
 
+/// `true` if a table of the `old` catalog has another storage or a further index in the `new` one.
+fn has_new_entries(old: &Arc<CatalogSnapshot>, new: &Arc<CatalogSnapshot>) -> bool {
+    !Arc::ptr_eq(old, new)
+        && old.tables().any(|before| {
+            new.table(before.id).is_some_and(|after| {
+                !Arc::ptr_eq(before, after) && after.indexes_lost_in(before).next().is_some()
+            })
+        })
+}
+
 /// Runs a statement that needs no session: its rows.
 pub async fn run_statement(statement: Arc<Statement>, query: &Query, wanted: Wanted) -> Result<Outcome> {
     let planned = &query.planned;
@@ -161,7 +171,11 @@ impl Host for Within<'_> {
     }
 
     fn adopt(&mut self, own: Statement) {
-        self.own = Some(Box::new(self.placed(own)));
+        // The caller's sight hides the entries of a later index or storage, so the function keeps the catalog of that sight.
+        let has_sight = self.only_reads && self.outer.sight() != Sight::Latest;
+        if !(has_sight && has_new_entries(&self.statement().catalog, &own.catalog)) {
+            self.own = Some(Box::new(self.placed(own)));
+        }
     }
 
     async fn compute(&mut self, expr: &Expr, variables: Row<'_>) -> Result<Datum> {
