@@ -97,6 +97,7 @@ impl OwnRows {
     }
 
     /// `true` if an action has taken a row from this `key` of the foreign key `oid` to another one than `next`.
+    /// Both keys must have the child's types.
     pub(crate) fn has_strayed(&self, oid: u32, key: &[Datum], next: Option<&[Datum]>) -> bool {
         let departures = self.departures.lock();
         let keys = departures.get(&(oid, key.to_vec()));

@@ -29,8 +29,11 @@ impl KeyEvent {
             return Ok(Vec::new());
         }
         for change in &self.keys {
+            // The rows have the child's types, which can't be compared with the parent's.
+            let (Some(own), Some(key)) = (own, link.of_child(stmt, &change.key)) else { continue };
+            let next = change.next.as_deref().and_then(|next| link.of_child(stmt, next));
             // A row that has left ahead of its parent is out of this action's reach, and may be under another parent.
-            if own.is_some_and(|own| own.has_strayed(link.key().oid, &change.key, change.next.as_deref())) {
+            if own.has_strayed(link.key().oid, &key, next.as_deref()) {
                 return Err(violation(stmt, &link, self.cause, &change.key));
             }
         }
