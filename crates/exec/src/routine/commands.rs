@@ -4,7 +4,7 @@
 //! session is waiting for the query at that time. It takes the request, runs it in the open transaction, and replies.
 //!
 //! The calling query keeps its plan and its catalog. Statements that functions plan afterwards use the [`Present`].
-//! A stable function does not if its sight would hide the entries of a new index or storage.
+//! A stable function keeps its caller's catalog if its sight would hide the entries of a new index or storage.
 
 use std::any::Any;
 use std::collections::VecDeque;
