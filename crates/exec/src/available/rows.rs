@@ -104,6 +104,9 @@ impl<'a> TableTurn<'a> {
         for guard in &guards {
             guard.check_current(stmt, &current).await?;
         }
+        if has_news {
+            self.check_action(row, privilege, [&seen, &stamps])?;
+        }
         let is_replicated = self.write.is_replicated(row, privilege);
         let doubt = self.doubt(row, has_changed, has_new_guards);
         if step == Step::Change {
@@ -139,6 +142,28 @@ impl<'a> TableTurn<'a> {
             self.add(row, new, out).await?;
         }
         Ok(true)
+    }
+
+    /// Refuses a referential action on a row under row security that may have got another parent. No policy judges an action,
+    /// so it could delete another tenant's row, or bring it back to the author.
+    fn check_action(
+        &self,
+        row: &RowRecord,
+        privilege: Privileges,
+        [seen, stamps]: [&RowStamps; 2],
+    ) -> Result<()> {
+        let table = self.merger.table();
+        let is_action = self.write.is_guarded && self.write.recorded_authors(row, privilege).next().is_none();
+        let acting = table.foreign_keys.iter().filter(|key| key.on_delete.writes() || key.on_update.writes());
+        let mut columns = acting.flat_map(|key| &key.columns).map(|id| table.ordinal(*id));
+        if is_action && table.notes.security.enabled && columns.any(|at| self.is_unseen(at, seen, stamps)) {
+            let message = format!(
+                "a referential action of the write meets a row of table \"{}\" whose foreign key was set since",
+                table.name
+            );
+            return Err(SqlError::new(SqlState::INSUFFICIENT_PRIVILEGE, message));
+        }
+        Ok(())
     }
 
     /// Merges an update into the row that it saw.
