@@ -25,6 +25,7 @@ mod session;
 mod signature;
 mod signed;
 mod size;
+mod sort_keys;
 mod table_aliases;
 #[cfg(test)]
 mod tests;

@@ -68,7 +68,11 @@ pub(crate) fn materialized_def(
 }
 
 fn query_def(query: &Sql, columns: &[String], scope: Scope<'_>, is_pretty: bool) -> String {
-    let text = shown(query, columns, scope, is_pretty);
+    let mut text = shown(query, columns, scope, is_pretty);
+    // Where marks stand for the names of the results, a bare sort key is never one of these names.
+    if query.text.contains(" USING (") && query.text.contains("\0:") {
+        text = super::sort_keys::with_clear_keys(&text);
+    }
     format!(
         "{};",
         if scope.session.postgres_version().is_18() { super::unqualified::unqualified(&text) } else { text }
