@@ -61,14 +61,40 @@ fn has_row(text: &str) -> bool {
     ["ROW(", "'(", "'{\"(", "'{("].iter().any(|start| text.contains(*start))
 }
 
-/// `true` if a stored query has the whole row of an item with this alias.
-fn reads_whole_row(text: &str, alias: &str) -> bool {
+/// `true` if a stored query has the whole row of an item with this alias, at a place that `counts` by the texts before
+/// and behind it.
+fn reads_whole_row(text: &str, alias: &str, counts: impl Fn(&str, &str) -> bool) -> bool {
     let row = crate::parse::markers::whole_row().to_string();
     text.match_indices(row.as_str()).any(|(at, _)| {
         // In a select list, a mark stands between a qualifier and its name.
         let qualifier = text[..at].trim_end_matches("\0~").strip_suffix('.');
         qualifier.and_then(|own| own.strip_suffix(alias)).is_some_and(|before| !before.ends_with(is_letter))
+            && counts(&text[..at], &text[at + row.len()..])
     })
+}
+
+/// `true` if a query may use all fields in the whole row of a join that has the columns of `relation`.
+fn reads_all_of_join(sql: &Sql, relation: ObjectId) -> bool {
+    let is_relation = |listed: &Listed| match listed {
+        Listed::Row { reference, .. } => sql.refs.get(*reference).is_some_and(|(id, _)| *id == relation),
+        _ => false,
+    };
+    // A select list may only hand the row to a query that selects a field of it.
+    let selects_fields = sql.text.contains(").");
+    let uses_all = |before: &str, behind: &str| {
+        if before.ends_with("\0~") { !selects_fields } else { !behind.starts_with(").") }
+    };
+    let is_read = |pair: &[Piece<'_>]| {
+        let [Piece::Text(before), Piece::Columns(mark)] = pair else { return false };
+        let Some((_, alias)) = before.rsplit_once(") ") else { return false };
+        let list = ColumnList::of(&mark.replace("\"\"", "\"")).unwrap_or_default();
+        // The other lists belong to a function or to a ROW.
+        let is_of_join = !list.0.iter().any(|listed| matches!(listed, Listed::End | Listed::Padding));
+        is_of_join
+            && list.0.iter().any(is_relation)
+            && reads_whole_row(&sql.text, alias.trim_end_matches('('), uses_all)
+    };
+    pieces(&sql.text).windows(2).any(is_read)
 }
 
 /// `true` if a query may look for a field of this name in the whole row of a join that has the columns of `relation`.
@@ -98,7 +124,7 @@ fn reads_field_of_join(
         };
         list.0.first() == Some(&Listed::IfRepeated)
             && list.0.iter().any(is_relation)
-            && reads_whole_row(&sql.text, alias)
+            && reads_whole_row(&sql.text, alias, |_, _| true)
             && entries.iter().any(|(own, ..)| own == name)
             && renamed.is_none_or(is_shown)
     };
@@ -188,7 +214,7 @@ impl DdlBinder<'_> {
     }
 
     /// Refuses a name for a column of a relation if it would hide a field in the whole row of a join.
-    /// `renamed` is the column's present name, unless the column is new.
+    /// `renamed` is the column's present name, unless the column is new. A new one must not widen such a row either.
     pub(super) fn refuse_namesake_in_join(
         &self,
         id: ObjectId,
@@ -198,6 +224,17 @@ impl DdlBinder<'_> {
         let snapshot = self.ctx.snapshot;
         // A view is listed once for each column that it uses.
         let users: BTreeSet<ObjectId> = snapshot.users(id).iter().map(|user| user.from.0).collect();
+        let is_widened = |user: &ObjectId| {
+            renamed.is_none() && self.queries_of(*user).into_iter().any(|sql| reads_all_of_join(sql, id))
+        };
+        if let Some(user) = users.iter().copied().find(is_widened) {
+            let user = self.describe((user, Part::Whole));
+            let message = format!(
+                "cannot add column \"{name}\" because {user} reads the whole row of a join that would gain it"
+            );
+            return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message)
+                .with_hint("Use a subquery in place of the join: (SELECT * FROM a JOIN b ...) AS j."));
+        }
         let reads_field = |user: &ObjectId| {
             self.queries_of(*user)
                 .into_iter()
