@@ -14,7 +14,7 @@ pub(crate) struct OwnRows {
     rows: BTreeMap<(u32, Values), OwnRow>,
     /// The unseen rows that actions have changed, in tables with several foreign keys.
     followers: Mutex<BTreeMap<(u32, Values), SetByActions>>,
-    /// By foreign key and old key, the new keys of the rows that the action of a shorter foreign key has moved.
+    /// By foreign key and old key, the new keys of the rows that the action of another foreign key has moved.
     departures: Mutex<BTreeMap<(u32, Reference), BTreeSet<Reference>>>,
     /// See [`WriteRecord::handed_over`](super::record::WriteRecord::handed_over).
     pub(super) handed_over: Vec<u32>,
@@ -85,12 +85,16 @@ impl OwnRows {
         // A column that keeps its value, such as a tenant's, brings the row under no other parent.
         set.extend(ordinals.iter().filter(|at| old[**at] != new[**at]).map(|at| (*at, oid)));
         followers.entry(name(table, new)).or_default().extend(set);
-        for key in table.foreign_keys.iter().filter(|key| key.columns.len() > ordinals.len()) {
+        for key in &table.foreign_keys {
             let columns: Vec<usize> = key.columns.iter().map(|id| table.ordinal(*id)).collect();
+            // An action that sets all columns of a key chooses that parent too, as when a project changes its tenant.
+            let is_set = |at: &usize| ordinals.contains(at);
+            if columns.iter().all(is_set) || !columns.iter().any(is_set) {
+                continue;
+            }
             let [from, to] =
                 [old, new].map(|row| columns.iter().map(|at| row[*at].clone()).collect::<Reference>());
-            if ordinals.iter().all(|at| columns.contains(at)) && from != to && !to.iter().any(Datum::is_null)
-            {
+            if from != to && !to.iter().any(Datum::is_null) {
                 self.departures.lock().entry((key.oid, from)).or_default().insert(to);
             }
         }
