@@ -14,8 +14,8 @@ pub(crate) struct OwnRows {
     rows: BTreeMap<(u32, Values), OwnRow>,
     /// The unseen rows that actions have changed, in tables with several foreign keys.
     followers: Mutex<BTreeMap<(u32, Values), SetByActions>>,
-    /// By foreign key and old key, the new keys of the rows that the action of another foreign key has moved.
-    departures: Mutex<BTreeMap<(u32, Reference), BTreeSet<Reference>>>,
+    /// By foreign key, the rows that the action of another one has moved.
+    departures: Mutex<BTreeMap<u32, Departures>>,
     /// See [`WriteRecord::handed_over`](super::record::WriteRecord::handed_over).
     pub(super) handed_over: Vec<u32>,
 }
@@ -25,6 +25,9 @@ type SetByActions = BTreeSet<(usize, u32)>;
 
 /// A row's values in the columns of a foreign key.
 type Reference = Vec<Datum>;
+
+/// By old key, the new keys of rows.
+type Departures = BTreeMap<Reference, BTreeSet<Reference>>;
 
 #[derive(Debug)]
 struct OwnRow {
@@ -95,17 +98,30 @@ impl OwnRows {
             let [from, to] =
                 [old, new].map(|row| columns.iter().map(|at| row[*at].clone()).collect::<Reference>());
             if from != to && !to.iter().any(Datum::is_null) {
-                self.departures.lock().entry((key.oid, from)).or_default().insert(to);
+                self.departures.lock().entry(key.oid).or_default().entry(from).or_default().insert(to);
             }
         }
     }
 
-    /// `true` if an action has taken a row from this `key` of the foreign key `oid` to another one than `next`.
-    /// Both keys must have the child's types.
-    pub(crate) fn has_strayed(&self, oid: u32, key: &[Datum], next: Option<&[Datum]>) -> bool {
+    /// By old key, the new keys to which other actions have taken rows of the foreign key `oid`.
+    /// `compared` gives a child's values the form in which that foreign key compares them.
+    pub(crate) fn departures(
+        &self,
+        oid: u32,
+        compared: impl Fn(&[Datum]) -> Vec<Datum>,
+    ) -> BTreeMap<Vec<Datum>, BTreeSet<Vec<Datum>>> {
+        let mut found = Departures::new();
         let departures = self.departures.lock();
-        let keys = departures.get(&(oid, key.to_vec()));
-        keys.is_some_and(|keys| keys.iter().any(|to| Some(to.as_slice()) != next))
+        for (from, keys) in departures.get(&oid).into_iter().flatten() {
+            let from = compared(from.as_slice());
+            for to in keys {
+                let to = compared(to.as_slice());
+                if to != from {
+                    found.entry(from.clone()).or_default().insert(to);
+                }
+            }
+        }
+        found
     }
 
     /// `true` if the action of another foreign key than `oid` has changed one of these columns of the row.

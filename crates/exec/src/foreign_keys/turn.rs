@@ -28,14 +28,9 @@ impl KeyEvent {
         if self.action() == KeyAction::NoAction && may_hand_over {
             return Ok(Vec::new());
         }
-        for change in &self.keys {
-            // The rows have the child's types, which can't be compared with the parent's.
-            let (Some(own), Some(key)) = (own, link.of_child(stmt, &change.key)) else { continue };
-            let next = change.next.as_deref().and_then(|next| link.of_child(stmt, next));
-            // A row that has left ahead of its parent is out of this action's reach, and may be under another parent.
-            if own.has_strayed(link.key().oid, &key, next.as_deref()) {
-                return Err(violation(stmt, &link, self.cause, &change.key));
-            }
+        // A row that has left ahead of its parent is out of this action's reach, and may be under another parent.
+        if let Some(key) = own.and_then(|own| strayed_from(stmt, own, &link, &self.keys)) {
+            return Err(violation(stmt, &link, self.cause, key));
         }
         let keys = self.keys.iter().map(|change| change.key.clone()).collect();
         let mut gone = link.without_parent(stmt, Side::Parent, keys).await?;
@@ -61,6 +56,45 @@ impl KeyEvent {
         }
         Ok(Vec::new())
     }
+}
+
+/// An old key from which another action has taken a row elsewhere than its parent has gone.
+fn strayed_from<'k>(
+    stmt: &Statement,
+    own: &OwnRows,
+    link: &Link,
+    keys: &'k [KeyChange],
+) -> Option<&'k [Datum]> {
+    let departures = own.departures(link.key().oid, |values| compared(link, values));
+    if departures.is_empty() {
+        return None;
+    }
+    // The rows have the child's types, which can't be compared with the parent's.
+    let of_child = |values: &[Datum]| link.of_child(stmt, values).map(|values| compared(link, &values));
+    for change in keys {
+        let Some(key) = of_child(change.key.as_slice()) else { continue };
+        let Some(taken_to) = departures.get(&key) else { continue };
+        let next = change.next.as_ref().and_then(|next| of_child(next.as_slice()));
+        if taken_to.iter().any(|to| Some(to) != next.as_ref()) {
+            return Some(change.key.as_slice());
+        }
+    }
+    None
+}
+
+/// A child's values in a form in which those of one parent are equal.
+fn compared(link: &Link, values: &[Datum]) -> Vec<Datum> {
+    let (key, mut forms) = (link.key(), Vec::with_capacity(values.len()));
+    for (at, (column, value)) in key.columns.iter().zip(values).enumerate() {
+        let padded = if link.ignores_blanks(at) { value.expect_str() } else { None };
+        let trimmed = padded.map(|text| Datum::from(text.trim_end_matches(' ')));
+        let form = trimmed.or_else(|| link.spelling(at, value)).unwrap_or_else(|| value.clone());
+        forms.push(match key.equality(*column) {
+            Some(collator) => collator.key(&form),
+            None => form,
+        });
+    }
+    forms
 }
 
 /// Leaves in `found` the rows that follow their parents. It has a list for each of the `keys`.
