@@ -7,7 +7,8 @@ use meridian_catalog::{CatalogSnapshot, RoutineDesc};
 use meridian_datum::{Datum, Input, Result, SqlError, SqlState};
 use meridian_kv_api::{KvTxn, Savepoint, Sight};
 use meridian_plan::planned::CommandTag;
-use meridian_plan::routine::syntax::Level;
+use meridian_plan::routine::Routine;
+use meridian_plan::routine::syntax::{Block, Level};
 use meridian_plan::session::SessionStatement;
 use meridian_plan::{Expr, PlannedStatement, StatementPlan};
 
@@ -151,6 +152,37 @@ pub async fn run_statement(statement: Arc<Statement>, query: &Query, wanted: Wan
     Ok(outcome)
 }
 
+/// Runs the CALL `stmt` like a call of a function. Its row has the values of the output parameters.
+async fn call_at_turn(stmt: &Statement, routine: &Arc<Routine>, args: &[Expr]) -> Result<Outcome> {
+    if args.iter().any(Expr::has_effects) {
+        // A stable function among the arguments must not see the writes of the others.
+        stmt.open_sight();
+    }
+    let mut values = Vec::with_capacity(args.len());
+    for arg in args {
+        values.push(stmt.ctx().constant(arg).await?);
+    }
+    stmt.close_sight();
+    let mut rows = super::run(stmt, routine, values).await?;
+    let row = rows.pop().filter(|_| !routine.columns.is_empty());
+    Ok(Outcome { rows: row.into_iter().collect(), ..Outcome::default() })
+}
+
+/// Runs the block of the DO `stmt` like the body of a volatile function.
+async fn do_at_turn(stmt: &Statement, block: &Block) -> Result<Outcome> {
+    super::check_depth(stmt.depth + 1)?;
+    let mut host = Within {
+        own: None,
+        trigger_depth: stmt.trigger_depth,
+        outer: stmt,
+        marks: Vec::new(),
+        only_reads: false,
+        call: None,
+    };
+    super::grown(super::run_block(&mut host, block)).await?;
+    Ok(Outcome::default())
+}
+
 /// The statement's name in messages.
 pub(crate) fn name_of(planned: &PlannedStatement) -> &'static str {
     match &planned.tag {
@@ -256,6 +288,16 @@ impl Host for Within<'_> {
             });
         }
         let statement = Arc::new(self.placed(stmt.nested(planned.clone(), environment, stmt.depth)));
+        // CALL and DO need no session either, since they can't end the transaction here.
+        if let (Some(_), StatementPlan::Session(command)) = (&stmt.turn, &planned.plan) {
+            match command.as_ref() {
+                SessionStatement::Call { routine, args, .. } => {
+                    return Box::pin(call_at_turn(&statement, routine, args)).await;
+                }
+                SessionStatement::Do { block } => return Box::pin(do_at_turn(&statement, block)).await,
+                _ => {}
+            }
+        }
         if is_command {
             return stmt.deferred.commands().ask(name, Command::Run(text.clone(), statement)).await;
         }
