@@ -61,6 +61,8 @@ pub struct Statement {
     pub(crate) trigger_depth: u32,
     /// The enclosing actions of foreign keys, which are triggers in PostgreSQL.
     pub(crate) action_depth: u32,
+    /// The statement is itself such an action, and has the plan of its cause.
+    pub(crate) is_action: bool,
     /// See `take_single_rows`.
     pub(crate) has_single_rows: AtomicBool,
     pub(crate) enclosing: Option<Arc<Enclosing>>,
@@ -136,6 +138,7 @@ impl Statement {
             depth: 0,
             trigger_depth: 0,
             action_depth: 0,
+            is_action: false,
             has_single_rows: AtomicBool::new(false),
             enclosing: None,
             turn: None,
@@ -223,6 +226,7 @@ impl Statement {
     pub(crate) fn for_action(&self, child: &TableDesc) -> Statement {
         Statement {
             action_depth: self.action_depth + 1,
+            is_action: true,
             sight: StatementSight::default(),
             ..self.as_role(&child.owner)
         }

@@ -21,6 +21,9 @@ use crate::context::Statement;
 /// Guards depend on these settings without reading them by name.
 const IMPLICIT_SETTINGS: [&str; 3] = ["search_path", "timezone", "datestyle"];
 
+/// An author with this in the place of a privilege marks the rows that the action of a foreign key has changed.
+const ACTION: Privileges = Privileges(0);
+
 /// A role by its id, which a rename keeps. A name that has no role stands for itself.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Message)]
 pub(super) struct Role {
@@ -57,7 +60,7 @@ impl Role {
 /// One kind of statement in one context. Writes store it, so tags never change.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Message)]
 pub(super) struct Author {
-    /// The privilege that the statement has used: INSERT, UPDATE or DELETE.
+    /// The privilege that the statement has used: INSERT, UPDATE or DELETE. Or else [`ACTION`].
     #[prost(uint32, tag = "1")]
     privilege: u32,
     /// `current_user`
@@ -170,6 +173,11 @@ impl WriteRecord {
     ) -> impl Iterator<Item = &'a Author> {
         let all = row.authors.iter().filter_map(|at| self.authors.get(*at as usize));
         all.filter(move |author| author.has_used(privilege))
+    }
+
+    /// `true` if the action of a foreign key has changed the row, whatever statements have done to it besides.
+    pub(super) fn has_followed(&self, row: &RowRecord) -> bool {
+        self.recorded_authors(row, ACTION).next().is_some()
     }
 
     /// The author at a position. Without one it is that of a foreign key's action on the table.
@@ -317,12 +325,16 @@ impl Authors {
         };
         let (authors, action) = self.of_statement(stmt, table, privilege)?;
         let authors: Vec<u32> = authors.into_iter().map(|a| self.position(a)).collect();
+        let mark = stmt.is_action.then(|| {
+            let login = Role::named(&stmt.catalog, &stmt.session.session_user(), false);
+            self.position(Author { privilege: ACTION.0, user: login.clone(), login, ..Author::default() })
+        });
         for (old, new) in old.iter().zip(new) {
             let earlier = self.of_row(table, &identity(layout, old)?);
             self.by_row
                 .entry((table.id.0, identity(layout, new)?))
                 .or_default()
-                .extend(earlier.iter().chain(&authors));
+                .extend(earlier.iter().chain(&authors).chain(&mark));
         }
         Ok(authors.first().copied().or_else(|| action.map(|author| self.position(author))))
     }
@@ -412,7 +424,8 @@ impl Authors {
             Need::Rows(access) => Some(access),
             _ => None,
         });
-        let written: Vec<&Access> = accesses.filter(uses).collect();
+        // The plan of an action is its cause's, which may write the same table.
+        let written: Vec<&Access> = accesses.filter(uses).filter(|_| !stmt.is_action).collect();
         let is_above = |id: &ObjectId| matches!(catalog.object(*id), Some(Object::View(view)) if may_write_to(catalog, view, table));
         let mut author = Author {
             privilege: privilege.0,

@@ -33,6 +33,8 @@ type Departures = BTreeMap<Reference, BTreeSet<Reference>>;
 struct OwnRow {
     /// The ordinals of the columns that have the write's values.
     assigned: Vec<usize>,
+    /// The ordinals of the columns in which the write's values have lost.
+    lost: Vec<usize>,
     has_met: bool,
 }
 
@@ -56,13 +58,16 @@ impl OwnRows {
         if !assigned.is_empty() {
             assigned.extend((0..row.len()).filter(|at| table.columns[*at].generated));
         }
-        self.rows.insert(name(table, row), OwnRow { assigned, has_met });
+        let is_given = |at: usize| values.iter().any(|values| values.contains_key(&table.columns[at].id.0));
+        let lost = (0..row.len()).filter(|at| is_given(*at) && !assigned.contains(at)).collect();
+        self.rows.insert(name(table, row), OwnRow { assigned, lost, has_met });
     }
 
-    /// `true` if one of these columns of the row has a value from the write.
+    /// `true` if one of these columns of the row has a value from the write, and none has lost such a value.
     pub(crate) fn has_assigned(&self, table: &TableDesc, row: &[Datum], ordinals: &[usize]) -> bool {
         self.rows
             .get(&name(table, row))
+            .filter(|own| !ordinals.iter().any(|at| own.lost.contains(at)))
             .is_some_and(|own| ordinals.iter().any(|at| own.assigned.contains(at)))
     }
 

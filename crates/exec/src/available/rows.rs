@@ -96,6 +96,10 @@ impl<'a> TableTurn<'a> {
         let has_new_guards = self.has_new_guards(row, privilege)?;
         if has_changed || has_new_guards {
             guards = self.guards(row, privilege, Deed::Change)?;
+            // An update may have brought the row into the deletion's reach.
+            if row.deletes && self.write.is_guarded {
+                guards.extend(self.guards(row, Privileges::UPDATE, Deed::Change)?);
+            }
             // A plain write has no settings. Its origin has checked the policies that read no unseen change.
             if self.write.is_plain() && stamps.born == seen.born {
                 guards.retain(|guard| guard.reads(|at| self.is_unseen(at, &seen, &stamps)));
@@ -104,8 +108,9 @@ impl<'a> TableTurn<'a> {
         for guard in &guards {
             guard.check_current(stmt, &current).await?;
         }
-        if has_news {
-            self.check_action(row, privilege, [&seen, &stamps])?;
+        let acts_on_change = has_changed && self.is_action(row, privilege);
+        if acts_on_change {
+            self.check_action([&seen, &stamps])?;
         }
         let is_replicated = self.write.is_replicated(row, privilege);
         let doubt = self.doubt(row, has_changed, has_new_guards);
@@ -123,7 +128,7 @@ impl<'a> TableTurn<'a> {
             return Ok(true);
         }
         self.note_fate(row, privilege, || Fate::new(Some(&current), None, doubt))?;
-        if has_news {
+        if has_news || acts_on_change {
             self.findings.conflicts.push(Conflict::new(DELETED, table, &row.key, row_json(table, &current)));
         }
         // The write may have passed on the amount that it saw, and no check meets the row any more.
@@ -144,19 +149,19 @@ impl<'a> TableTurn<'a> {
         Ok(true)
     }
 
+    /// `true` if the action of a foreign key has a part in the change of a row.
+    fn is_action(&self, row: &RowRecord, privilege: Privileges) -> bool {
+        let has_no_author = self.write.recorded_authors(row, privilege).next().is_none();
+        self.write.is_guarded && (has_no_author || self.write.has_followed(row))
+    }
+
     /// Refuses a referential action on a row under row security that may have got another parent. No policy judges an action,
     /// so it could delete another tenant's row, or bring it back to the author.
-    fn check_action(
-        &self,
-        row: &RowRecord,
-        privilege: Privileges,
-        [seen, stamps]: [&RowStamps; 2],
-    ) -> Result<()> {
+    fn check_action(&self, [seen, stamps]: [&RowStamps; 2]) -> Result<()> {
         let table = self.merger.table();
-        let is_action = self.write.is_guarded && self.write.recorded_authors(row, privilege).next().is_none();
         let acting = table.foreign_keys.iter().filter(|key| key.on_delete.writes() || key.on_update.writes());
         let mut columns = acting.flat_map(|key| &key.columns).map(|id| table.ordinal(*id));
-        if is_action && table.notes.security.enabled && columns.any(|at| self.is_unseen(at, seen, stamps)) {
+        if table.notes.security.enabled && columns.any(|at| self.is_unseen(at, seen, stamps)) {
             let message = format!(
                 "a referential action of the write meets a row of table \"{}\" whose foreign key was set since",
                 table.name

@@ -61,6 +61,10 @@ impl TableTurn<'_> {
             // The write has the effects of triggers for a row that is not inserted.
             return Err(self.duplicate(&current));
         }
+        if !upsert.updates && self.write.has_followed(row) && self.merger.table().notes.security.enabled {
+            // No policy judges an action, and DO NOTHING gives no right to the row that it meets.
+            return Err(self.duplicate(&current));
+        }
         let of_later = self.guards(row, Privileges::UPDATE, Deed::Change)?;
         let of_set = match upsert.updates {
             true => self.guards(row, Privileges::INSERT, Deed::Change)?,
