@@ -10,6 +10,7 @@ mod change;
 mod groups;
 mod labels;
 mod reads;
+mod sighted;
 mod supposed;
 
 use std::collections::{BTreeMap, BTreeSet};

@@ -264,6 +264,12 @@ impl Statement {
         self.drawing_from(command)
     }
 
+    /// Gives a stable function's statement the catalog that suits its sight.
+    pub(crate) fn with_read_catalog(mut self, catalog: Arc<meridian_catalog::CatalogSnapshot>) -> Self {
+        self.env.catalog = catalog;
+        self
+    }
+
     /// Shares the deferred work of `outer`, whose transaction then commits the change log and runs the deferred checks.
     pub fn deferring_to(mut self, outer: &Statement) -> Self {
         self.env.deferred = outer.deferred.clone();

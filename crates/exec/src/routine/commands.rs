@@ -4,7 +4,7 @@
 //! session is waiting for the query at that time. It takes the request, runs it in the open transaction, and replies.
 //!
 //! The calling query keeps its plan and its catalog. Statements that functions plan afterwards use the [`Present`].
-//! A stable function keeps its caller's catalog if its sight would hide the entries of a new index or storage.
+//! A stable function uses it without the new indexes and storages, whose entries its caller's sight hides.
 
 use std::any::Any;
 use std::collections::VecDeque;
@@ -74,6 +74,24 @@ struct State {
     requests: VecDeque<Request>,
     before: Option<SchemaBefore>,
     present: Option<Arc<Present>>,
+    /// The last answer of [`Commands::catalog_at_sight`]. A function's plans hold only while their catalog is the same.
+    at_sight: Option<AtSight>,
+}
+
+struct AtSight {
+    callers: Arc<CatalogSnapshot>,
+    present: Arc<CatalogSnapshot>,
+    catalog: Arc<CatalogSnapshot>,
+}
+
+/// `true` if a table of the `old` catalog has another storage or a further index in the `new` one.
+fn has_new_entries(old: &Arc<CatalogSnapshot>, new: &Arc<CatalogSnapshot>) -> bool {
+    !Arc::ptr_eq(old, new)
+        && old.tables().any(|before| {
+            new.table(before.id).is_some_and(|after| {
+                !Arc::ptr_eq(before, after) && after.indexes_lost_in(before).next().is_some()
+            })
+        })
 }
 
 impl std::fmt::Debug for Commands {
@@ -118,6 +136,27 @@ impl Commands {
 
     pub(crate) fn count(&self) -> u64 {
         self.count.load(Ordering::Acquire)
+    }
+
+    /// The catalog of a stable function, whose caller has begun on `callers`; `None` if `present` serves as it is.
+    pub(super) fn catalog_at_sight(
+        &self,
+        callers: &Arc<CatalogSnapshot>,
+        present: &Arc<CatalogSnapshot>,
+    ) -> Option<Arc<CatalogSnapshot>> {
+        if let Some(known) = &self.state.lock().at_sight
+            && Arc::ptr_eq(&known.present, present)
+            && (Arc::ptr_eq(&known.callers, callers) || Arc::ptr_eq(&known.catalog, callers))
+        {
+            return Some(known.catalog.clone());
+        }
+        if !has_new_entries(callers, present) {
+            return None;
+        }
+        let catalog = present.with_entries_of(callers).map_or_else(|| callers.clone(), Arc::new);
+        let known = AtSight { callers: callers.clone(), present: present.clone(), catalog: catalog.clone() };
+        self.state.lock().at_sight = Some(known);
+        Some(catalog)
     }
 
     pub(super) fn before_next(&self) -> SchemaBefore {

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use async_trait::async_trait;
-use meridian_catalog::{CatalogSnapshot, RoutineDesc};
+use meridian_catalog::RoutineDesc;
 use meridian_datum::{Datum, Input, Result, SqlError, SqlState};
 use meridian_kv_api::{KvTxn, Savepoint, Sight};
 use meridian_plan::planned::CommandTag;
@@ -94,16 +94,6 @@ impl Drop for Within<'_> {
     }
 }
 
-/// `true` if a table of the `old` catalog has another storage or a further index in the `new` one.
-fn has_new_entries(old: &Arc<CatalogSnapshot>, new: &Arc<CatalogSnapshot>) -> bool {
-    !Arc::ptr_eq(old, new)
-        && old.tables().any(|before| {
-            new.table(before.id).is_some_and(|after| {
-                !Arc::ptr_eq(before, after) && after.indexes_lost_in(before).next().is_some()
-            })
-        })
-}
-
 /// Runs a statement that needs no session: its rows.
 pub async fn run_statement(statement: Arc<Statement>, query: &Query, wanted: Wanted) -> Result<Outcome> {
     let planned = &query.planned;
@@ -170,12 +160,22 @@ impl Host for Within<'_> {
         self.own.as_deref().unwrap_or(self.outer)
     }
 
-    fn adopt(&mut self, own: Statement) {
-        // The caller's sight hides the entries of a later index or storage, so the function keeps the catalog of that sight.
-        let has_sight = self.only_reads && self.outer.sight() != Sight::Latest;
-        if !(has_sight && has_new_entries(&self.statement().catalog, &own.catalog)) {
-            self.own = Some(Box::new(self.placed(own)));
+    fn adopt(&mut self, mut own: Statement) {
+        let (outer, used) = (self.outer, self.statement());
+        // The caller's sight hides the entries of a later index or storage, so the function must not plan with those.
+        if self.only_reads
+            && outer.sight() != Sight::Latest
+            && !Arc::ptr_eq(&used.catalog, &own.catalog)
+            && let Some(catalog) = outer.deferred.commands().catalog_at_sight(&outer.catalog, &own.catalog)
+        {
+            if Arc::ptr_eq(&catalog, &used.catalog) {
+                return;
+            }
+            // The statement stays behind, so that a volatile function which it calls writes under the true catalog.
+            own.commands_seen = used.commands_seen;
+            own = own.with_read_catalog(catalog);
         }
+        self.own = Some(Box::new(self.placed(own)));
     }
 
     async fn compute(&mut self, expr: &Expr, variables: Row<'_>) -> Result<Datum> {
