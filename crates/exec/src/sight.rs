@@ -48,12 +48,14 @@ pub(crate) struct StatementSight {
     /// The sight of an enclosing statement, which keeps it open.
     given: Sight,
     own: Mutex<Option<OpenSight>>,
+    /// Keeps `given` open, if that is the sight of the arguments of an EXECUTE. A portal outlives those.
+    _arguments: Option<Arc<Statement>>,
 }
 
 impl StatementSight {
     /// For a part of an enclosing statement, such as a stable function.
     pub(crate) fn given(sight: Sight) -> Self {
-        StatementSight { given: sight, own: Mutex::default() }
+        StatementSight { given: sight, own: Mutex::default(), _arguments: None }
     }
 }
 
@@ -129,6 +131,20 @@ impl Statement {
     /// Hides all further writes from a cursor, whose plan runs only when rows are fetched.
     pub fn open_sight_early(&self) {
         self.open_own_sight(true);
+    }
+
+    /// Hides from a prepared query what the `arguments` of its EXECUTE have written.
+    ///
+    /// It does nothing after a schema change, since the sight would also hide the entries of a new index or storage.
+    #[must_use]
+    pub fn at_sight_of(mut self, arguments: Arc<Statement>) -> Self {
+        let has_same_catalog = self.catalog.version() == arguments.catalog.version()
+            && arguments.present().is_none_or(|present| Arc::ptr_eq(&present.catalog, &arguments.catalog));
+        if has_same_catalog && Arc::ptr_eq(&self.txn, &arguments.txn) && self.keeps_sight_in_load() {
+            let given = arguments.sight();
+            self.sight = StatementSight { given, own: Mutex::default(), _arguments: Some(arguments) };
+        }
+        self
     }
 
     fn open_own_sight(&self, is_early: bool) {

@@ -112,6 +112,11 @@ impl Session {
         if !planned.is_read_only && !self.txn.available.is_at_base() {
             begun.lock_targets().await?;
         }
+        let executed = self.txn.calls.executed.as_ref().filter(|(query, _)| Arc::ptr_eq(query, planned));
+        let begun = match executed.and_then(|(_, arguments)| arguments.upgrade()) {
+            Some(arguments) => begun.map(|statement| statement.at_sight_of(arguments)),
+            None => begun,
+        };
         Ok(match &self.txn.calls.command {
             Some(command) => begun.map(|statement| statement.in_place_of(command)),
             None => begun,

@@ -3,8 +3,9 @@
 use std::sync::Arc;
 
 use meridian_datum::{CastContext, DataType, SqlError, SqlState, can_cast, cast};
-use meridian_plan::PlannedStatement;
+use meridian_plan::planned::CommandTag;
 use meridian_plan::session::ArgumentCalls;
+use meridian_plan::{PlannedStatement, StatementPlan};
 use meridian_services::unattended::write_placeholder;
 
 use crate::api::{Flow, ResultSink, RowDescription};
@@ -14,6 +15,16 @@ use crate::run::portal::may_suspend;
 use crate::run::statement::Task;
 use crate::session::Session;
 use crate::txn::journal::{Call, Request};
+
+/// `true` if the statement can read at the sight of its arguments. One that changes or locks rows needs their newest
+/// versions, or it would overwrite what the arguments have written.
+fn is_plain_query(planned: &PlannedStatement) -> bool {
+    matches!(planned.plan, StatementPlan::Query(_) | StatementPlan::PointSelect(_))
+        && planned.tag == CommandTag::Select
+        && !planned.writes_in_with
+        && !planned.locks_rows
+        && planned.as_of.is_none()
+}
 
 impl Session {
     pub(super) fn prepare(
@@ -81,6 +92,7 @@ impl Session {
                 .with_hint("You will need to rewrite or cast the expression."));
         }
         let mut params = Vec::with_capacity(args.len());
+        let mut arguments = None;
         if !args.is_empty() {
             let had_run = self.txn.attempt.has_run;
             let had_kv = self.txn.attempt.kv.is_some();
@@ -106,6 +118,9 @@ impl Session {
                 let value = self.serve(std::pin::pin!(ctx.constant(arg))).await?;
                 params.push(cast(&statement.eval, value, from, to, CastContext::Assignment)?);
             }
+            if calls == ArgumentCalls::Write && is_plain_query(&plan.planned) {
+                arguments = Some(Arc::new(statement));
+            }
             // The arguments are no earlier statement, which partitioned DML and AS OF SYSTEM TIME would refuse.
             let (is_walk, is_past) =
                 (crate::walk::applies(&self.client, &self.txn, &plan), plan.planned.as_of.is_some());
@@ -127,6 +142,8 @@ impl Session {
             (own, _) => own.clone(),
         };
         let plan = self.plan_for(plan, &params)?;
+        // The query's functions may run the same query by an EXECUTE of their own, which then has no such sight.
+        self.txn.calls.executed = arguments.as_ref().map(|own| (plan.planned.clone(), Arc::downgrade(own)));
         if self.txn.calls.is_nested() {
             // The journal has the statement that has called the routine.
             self.txn.attempt.has_nested_execute = true;

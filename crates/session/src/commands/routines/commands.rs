@@ -2,7 +2,7 @@
 
 use std::ops::ControlFlow;
 use std::pin::Pin;
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 use std::task::Poll;
 
 use futures::future::BoxFuture;
@@ -38,6 +38,8 @@ pub(crate) struct Calls {
     pub(crate) is_first: bool,
     /// The parameters of the schema change that is about to run, for the query of CREATE TABLE AS.
     pub(crate) params: Vec<Datum>,
+    /// The query of the running EXECUTE, and the statement of its arguments if those may have written.
+    pub(crate) executed: Option<(Arc<PlannedStatement>, Weak<Statement>)>,
 }
 
 impl Calls {
