@@ -149,6 +149,7 @@ impl Session {
             self.txn.attempt.has_nested_execute = true;
             let audited = crate::audit::begin(self, &plan.planned, || plan.text())?;
             let result = self.run_nested(Task::Call(&Call::new(plan.clone(), params, rows)), sink).await;
+            self.txn.calls.executed = None;
             crate::audit::end(&self.client, audited, result.as_ref().err(), false);
             return result;
         }
@@ -160,7 +161,10 @@ impl Session {
         self.txn.calls.takes_late_locks = false;
         let suspends = outer.suspends.clone().filter(|limit| may_suspend(&plan.planned, limit.max_rows));
         let call = Call { describes: outer.describes, suspends, ..Call::new(plan, params, rows) };
-        Box::pin(self.submit(Request::Run(call), sink)).await
+        let result = Box::pin(self.submit(Request::Run(call), sink)).await;
+        // A portal may keep the arguments alive, but their sight is not for the query's next run.
+        self.txn.calls.executed = None;
+        result
     }
 }
 
