@@ -88,9 +88,14 @@ def orders(history: list[Transaction]) -> Iterator[list[Transaction]]:
     return insert(stamped, sorted((e for e in effective if not e.timestamp), key=lambda each: each.ended - each.began))
 
 
+def begin_as(db: Database, user: str) -> None:
+    # A trigger's plans outlive a change of a column's type, and then fail in a session that has run them before.
+    db.execute(f"DISCARD PLANS; SET LOCAL ROLE {user}")
+
+
 def run(db: Database, transaction: Transaction) -> str:
     """Returns the first answer that differs, or nothing."""
-    db.execute(f"SET LOCAL ROLE {transaction.user}")
+    begin_as(db, transaction.user)
     for text, ours in transaction.statements:
         theirs = answer_of(db.execute(text))
         if ours not in (None, theirs):
@@ -103,7 +108,7 @@ def refusal(db: Database, transaction: Transaction) -> str:
     """PostgreSQL's SQLSTATE for the transaction, or nothing. It has no effect."""
     try:
         with db.transaction(force_rollback=True):
-            db.execute(f"SET LOCAL ROLE {transaction.user}")
+            begin_as(db, transaction.user)
             for text, _ in transaction.statements:
                 db.execute(text)
     except psycopg.Error as error:
