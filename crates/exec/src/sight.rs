@@ -138,8 +138,9 @@ impl Statement {
     /// It does nothing after a schema change, since the sight would also hide the entries of a new index or storage.
     #[must_use]
     pub fn at_sight_of(mut self, arguments: Arc<Statement>) -> Self {
-        let has_same_catalog = self.catalog.version() == arguments.catalog.version()
-            && arguments.present().is_none_or(|present| Arc::ptr_eq(&present.catalog, &arguments.catalog));
+        // Any command counts, because the TRUNCATE of a small table leaves the catalog as it is.
+        let has_same_catalog =
+            self.catalog.version() == arguments.catalog.version() && arguments.present().is_none();
         if has_same_catalog && Arc::ptr_eq(&self.txn, &arguments.txn) && self.keeps_sight_in_load() {
             let given = arguments.sight();
             self.sight = StatementSight { given, own: Mutex::default(), _arguments: Some(arguments) };

@@ -3,6 +3,7 @@
 use super::CatalogSnapshot;
 use crate::descriptor::{IndexState, TableDesc};
 use crate::ids::{ObjectId, TableId};
+use crate::object::Object;
 use crate::store::Descriptor;
 
 impl CatalogSnapshot {
@@ -40,6 +41,17 @@ impl CatalogSnapshot {
         Some(self.changed(self.version, self.read_at, replaced))
     }
 
+    /// `true` if a type that the table uses has changed. Fields are stored by position, so the new type would misread them.
+    fn has_other_types(&self, earlier: &CatalogSnapshot, table: &TableDesc) -> bool {
+        let is_changed =
+            |id: ObjectId, old: &Object| matches!(old, Object::Type(_)) && self.object(id) != Some(old);
+        let types = earlier.objects.iter().filter(|(id, old)| is_changed(**id, old)).map(|(id, _)| id.0);
+        let row_types = earlier.tables().filter(|old| {
+            old.id != table.id && self.table(old.id).is_none_or(|new| new.columns != old.columns)
+        });
+        earlier.with_dependents(types.chain(row_types.map(|old| old.id.0))).contains(&table.id.0)
+    }
+
     /// `true` if `before` can stand for `after`: all that it needs is still there, and no table rests on its new shape.
     fn fits_earlier(&self, earlier: &CatalogSnapshot, before: &TableDesc, after: &TableDesc) -> bool {
         let id = ObjectId(before.id.0);
@@ -52,6 +64,7 @@ impl CatalogSnapshot {
         };
         stands_alone(before)
             && stands_alone(after)
+            && !self.has_other_types(earlier, before)
             && before.references().iter().all(|need| has(self, need.to.0) || !has(earlier, need.to.0))
             && self.users(id).iter().filter(|user| user.from.0 != id).all(|user| {
                 self.table(TableId(user.from.0.0)).is_none_or(|table| {
