@@ -75,7 +75,7 @@ pub(super) struct Author {
     /// The policies for SELECT apply too.
     #[prost(bool, tag = "5")]
     pub(super) reads: bool,
-    /// The settings that the transaction had read by then. Only if it has policies, views or triggers to pass.
+    /// The settings that the transaction had read by then, and those that guards depend on.
     #[prost(btree_map = "string, string", tag = "6")]
     pub(super) settings: BTreeMap<String, String>,
     /// The names that it had read, and that had no setting.
@@ -437,13 +437,12 @@ impl Authors {
         };
         author.view_sums =
             author.views.iter().map(|view| view_sum(catalog, *view).unwrap_or_default()).collect();
-        if table.notes.security.enabled || !table.notes.triggers.is_empty() || !author.views.is_empty() {
-            let named = settings_of_triggers(catalog, table);
-            author.add_settings(
-                stmt,
-                self.settings_read.iter().chain(&named).map(String::as_str).chain(IMPLICIT_SETTINGS),
-            );
-        }
+        // A table without guards may get one before the write's turn.
+        let named = settings_of_triggers(catalog, table);
+        author.add_settings(
+            stmt,
+            self.settings_read.iter().chain(&named).map(String::as_str).chain(IMPLICIT_SETTINGS),
+        );
         let of_access = |access: &&Access| Author {
             view_owner: access.owner.as_deref().map(|owner| Role::named(catalog, owner, true)),
             reads: access.select.is_some(),

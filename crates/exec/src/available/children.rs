@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use meridian_catalog::TableDesc;
 use meridian_datum::Datum;
+use meridian_plan::same_value;
 use parking_lot::Mutex;
 
 use super::record::{Values, value_bytes};
@@ -29,12 +30,16 @@ type Reference = Vec<Datum>;
 /// By old key, the new keys of rows.
 type Departures = BTreeMap<Reference, BTreeSet<Reference>>;
 
-#[derive(Debug)]
+#[derive(Debug, Default)]
 struct OwnRow {
     /// The ordinals of the columns that have the write's values.
     assigned: Vec<usize>,
     /// The ordinals of the columns in which the write's values have lost.
     lost: Vec<usize>,
+    /// The ordinals of the unassigned columns that an unseen change has set.
+    unseen: Vec<usize>,
+    /// The ordinals of the columns that an update has changed at this turn.
+    changed: Vec<usize>,
     has_met: bool,
 }
 
@@ -60,14 +65,35 @@ impl OwnRows {
         }
         let is_given = |at: usize| values.iter().any(|values| values.contains_key(&table.columns[at].id.0));
         let lost = (0..row.len()).filter(|at| is_given(*at) && !assigned.contains(at)).collect();
-        self.rows.insert(name(table, row), OwnRow { assigned, lost, has_met });
+        self.rows.insert(name(table, row), OwnRow { assigned, lost, has_met, ..OwnRow::default() });
     }
 
-    /// `true` if one of these columns of the row has a value from the write, and none has lost such a value.
+    /// Adds to the [note](Self::note) of an updated row what the update has found. Unseen changes have set `unseen`.
+    pub(super) fn note_found(
+        &mut self,
+        table: &TableDesc,
+        [old, new]: [&[Datum]; 2],
+        mut unseen: Vec<usize>,
+    ) {
+        if let Some(own) = self.rows.get_mut(&name(table, new)) {
+            unseen.retain(|at| !own.assigned.contains(at));
+            own.unseen = unseen;
+            own.changed = (0..new.len()).filter(|at| !same_value(&old[*at], &new[*at])).collect();
+        }
+    }
+
+    /// `true` if the write and another one have each given a part of this key, so that neither has chosen the parent.
+    pub(crate) fn is_mixed(&self, table: &TableDesc, row: &[Datum], ordinals: &[usize]) -> bool {
+        let Some(own) = self.rows.get(&name(table, row)) else { return false };
+        let has = |of: &[usize]| ordinals.iter().any(|at| of.contains(at));
+        has(&own.assigned) && if has(&own.lost) { has(&own.changed) } else { has(&own.unseen) }
+    }
+
+    /// `true` if one of these columns of the row has a value from the write, and none has one from an unseen change.
     pub(crate) fn has_assigned(&self, table: &TableDesc, row: &[Datum], ordinals: &[usize]) -> bool {
         self.rows
             .get(&name(table, row))
-            .filter(|own| !ordinals.iter().any(|at| own.lost.contains(at)))
+            .filter(|own| !ordinals.iter().any(|at| own.lost.contains(at) || own.unseen.contains(at)))
             .is_some_and(|own| ordinals.iter().any(|at| own.assigned.contains(at)))
     }
 

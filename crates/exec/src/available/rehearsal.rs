@@ -387,6 +387,13 @@ impl<'a> Rehearsal<'a> {
             let actions = acts.iter().map(|act| act.batch.actions).min().unwrap_or_default();
             for firing in firings {
                 let Some((guard, mut caller)) = caller_of(firing) else { continue };
+                let is_cause = |batch: &&Batch| batch.start == firing.batch.start && batch.actions == actions;
+                if firing.batch.actions > actions
+                    && let Some(cause) = acts.iter().map(|act| act.batch).rfind(is_cause)
+                    && let Some(author) = cause.author.and_then(|at| self.write.authors.get(at as usize))
+                {
+                    caller.act_as(author.user.name(&self.stmt.catalog)?);
+                }
                 caller.place(firing.batch, actions);
                 caller.after(firing.change.rows(), &written[&firing.write()]).await?;
                 self.check_effects(firing, &caller, progress)?;

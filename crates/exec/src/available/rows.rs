@@ -115,6 +115,7 @@ impl<'a> TableTurn<'a> {
         let is_replicated = self.write.is_replicated(row, privilege);
         let doubt = self.doubt(row, has_changed, has_new_guards);
         if step == Step::Change {
+            let unseen = (0..current.len()).filter(|at| self.is_unseen(*at, &seen, &stamps)).collect();
             let new = self.update(row, &seen, Current { row: current.clone(), stamps }).await?;
             self.check_merged(&guards, &new).await?;
             let assigned = self.ordinals(&[&row.new, &row.moves_to]);
@@ -123,6 +124,7 @@ impl<'a> TableTurn<'a> {
                 ..Fate::new(Some(&current), Some(&new), doubt)
             })?;
             self.findings.own_rows.note(table, &new, &[&row.new, &row.moves_to], false);
+            self.findings.own_rows.note_found(table, [&current, &new], unseen);
             out.of(is_replicated).old.push(current);
             out.of(is_replicated).new.push(new);
             return Ok(true);

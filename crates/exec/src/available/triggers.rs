@@ -94,6 +94,11 @@ impl Caller {
         self.stmt.deferred.set_modes(batch.all_wait, &batch.wait);
     }
 
+    /// Makes the next calls as `role`, except those of triggers that keep the role which has written their row.
+    pub(super) fn act_as(&mut self, role: &str) {
+        *self.stmt = self.stmt.as_role(role);
+    }
+
     /// Calls the BEFORE triggers, and returns their row. 55000 if one skips it.
     pub(super) async fn before(&self, change: RowChange<'_>) -> Result<TableRow> {
         let RowChange { old, new, assigned } = change;

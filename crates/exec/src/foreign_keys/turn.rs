@@ -113,13 +113,14 @@ pub(super) fn select_followers(
     if let Some(own) = own {
         for (change, rows) in keys.iter().zip(found.iter_mut()) {
             let is_own = |row: &TableRow| own.has_assigned(child, row, link.from());
+            let is_mixed = |row: &TableRow| own.is_mixed(child, row, link.from());
             let is_in_doubt = if reused.binary_search(&change.key).is_ok() {
                 rows.retain(|row| !is_own(row));
                 // A child of the new parent has merged into one of the old.
-                rows.iter().any(|row| own.has_met(child, row))
+                rows.iter().any(|row| own.has_met(child, row) || is_mixed(row))
             } else {
                 // The row was meant for a parent that has not got the key.
-                cause == Cause::Changed && rows.iter().any(is_own)
+                cause == Cause::Changed && rows.iter().any(|row| is_own(row) || is_mixed(row))
             };
             // Another key's action has put the row under this key, so it need not belong to the old parent.
             let has_followed =

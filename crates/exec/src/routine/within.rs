@@ -221,7 +221,11 @@ impl Host for Within<'_> {
     async fn run(&mut self, query: &Query, params: Vec<Datum>, wanted: Wanted) -> Result<Outcome> {
         let Query { text, planned, .. } = query;
         self.statement().deferred.check_tentative(planned)?;
-        if !matches!(planned.plan, StatementPlan::Query(_) | StatementPlan::PointSelect(_)) {
+        // At a turn, the statements within CALL and DO note their own inputs.
+        let is_routine = self.outer.turn.is_some()
+            && matches!(&planned.plan, StatementPlan::Session(command)
+                if matches!(**command, SessionStatement::Call { .. } | SessionStatement::Do { .. }));
+        if !is_routine && !matches!(planned.plan, StatementPlan::Query(_) | StatementPlan::PointSelect(_)) {
             self.outer.eval.note(Input::Session);
         }
         if let StatementPlan::Session(statement) = &planned.plan {

@@ -61,7 +61,9 @@ impl TableTurn<'_> {
             // The write has the effects of triggers for a row that is not inserted.
             return Err(self.duplicate(&current));
         }
-        if !upsert.updates && self.write.has_followed(row) && self.merger.table().notes.security.enabled {
+        // The mark of an action also stays with a key whose earlier row it has deleted.
+        let has_followed = !upsert.later.is_empty() && self.write.has_followed(row);
+        if !upsert.updates && has_followed && self.merger.table().notes.security.enabled {
             // No policy judges an action, and DO NOTHING gives no right to the row that it meets.
             return Err(self.duplicate(&current));
         }
