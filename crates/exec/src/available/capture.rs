@@ -124,6 +124,7 @@ async fn compare(
         write.authors = used.authors.lock().recorded(write.is_guarded);
     }
     if write.is_guarded {
+        write.keeps_roles = crate::dml::keeps_role(stmt);
         write.handed_over = used.handed_over.lock().iter().copied().collect();
     }
     // The description and the batches have their own limits.

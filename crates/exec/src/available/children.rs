@@ -8,6 +8,7 @@ use meridian_plan::same_value;
 use parking_lot::Mutex;
 
 use super::record::{Values, value_bytes};
+use super::table::TableMerger;
 
 /// The rows that a write has written at its turn, in tables with foreign keys.
 #[derive(Debug, Default)]
@@ -40,7 +41,18 @@ struct OwnRow {
     unseen: Vec<usize>,
     /// The ordinals of the columns that an update has changed at this turn.
     changed: Vec<usize>,
+    /// The ordinals of the primary key's other columns. A new key assigns them all, without choosing anything by them.
+    kept: Vec<usize>,
     has_met: bool,
+}
+
+/// How a write has come by a row.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Arrival {
+    Added,
+    Updated,
+    /// An insertion has merged into another row.
+    Met,
 }
 
 fn name(table: &TableDesc, row: &[Datum]) -> (u32, Values) {
@@ -49,8 +61,9 @@ fn name(table: &TableDesc, row: &[Datum]) -> (u32, Values) {
 }
 
 impl OwnRows {
-    /// Notes a row as the write leaves it. It `has_met` another one if an insertion has merged into that.
-    pub(super) fn note(&mut self, table: &TableDesc, row: &[Datum], values: &[&Values], has_met: bool) {
+    /// Notes a row as the write leaves it.
+    pub(super) fn note(&mut self, merger: &TableMerger, row: &[Datum], values: &[&Values], arrival: Arrival) {
+        let table = merger.table();
         if table.foreign_keys.is_empty() {
             return;
         }
@@ -60,9 +73,13 @@ impl OwnRows {
         };
         let mut assigned: Vec<usize> = (0..row.len()).filter(has_value).collect();
         // A referring column may be generated from the assigned ones.
-        if !assigned.is_empty() {
-            assigned.extend((0..row.len()).filter(|at| table.columns[*at].generated));
-        }
+        let is_derived = |at: &usize| {
+            arrival == Arrival::Added || merger.derives_from(*at, |source| assigned.contains(&source))
+        };
+        let derived: Vec<usize> =
+            (0..row.len()).filter(|at| table.columns[*at].generated && is_derived(at)).collect();
+        assigned.extend(derived);
+        let has_met = arrival == Arrival::Met;
         let is_given = |at: usize| values.iter().any(|values| values.contains_key(&table.columns[at].id.0));
         let lost = (0..row.len()).filter(|at| is_given(*at) && !assigned.contains(at)).collect();
         self.rows.insert(name(table, row), OwnRow { assigned, lost, has_met, ..OwnRow::default() });
@@ -79,6 +96,7 @@ impl OwnRows {
             unseen.retain(|at| !own.assigned.contains(at));
             own.unseen = unseen;
             own.changed = (0..new.len()).filter(|at| !same_value(&old[*at], &new[*at])).collect();
+            own.kept = table.key_ordinals().into_iter().filter(|at| !own.changed.contains(at)).collect();
         }
     }
 
@@ -86,7 +104,8 @@ impl OwnRows {
     pub(crate) fn is_mixed(&self, table: &TableDesc, row: &[Datum], ordinals: &[usize]) -> bool {
         let Some(own) = self.rows.get(&name(table, row)) else { return false };
         let has = |of: &[usize]| ordinals.iter().any(|at| of.contains(at));
-        has(&own.assigned) && if has(&own.lost) { has(&own.changed) } else { has(&own.unseen) }
+        let has_chosen = ordinals.iter().any(|at| own.assigned.contains(at) && !own.kept.contains(at));
+        has_chosen && if has(&own.lost) { has(&own.changed) } else { has(&own.unseen) }
     }
 
     /// `true` if one of these columns of the row has a value from the write, and none has one from an unseen change.

@@ -197,6 +197,7 @@ impl Reconciler {
         let (write, mut findings) = (&WriteRecord::of(rows)?, Findings::default());
         let mergers = write.tables.iter().map(|written| self.table(written, turn.is_tentative));
         let mergers: Vec<Arc<TableMerger>> = mergers.collect::<Result<_>>()?;
+        turn.set_keeps_roles(write.keeps_roles || !write.is_guarded);
         // An older write lacks the settings that triggers read.
         let meets_triggers =
             write.is_guarded && mergers.iter().any(|merger| has_row_triggers(merger.table()));

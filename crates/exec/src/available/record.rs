@@ -36,6 +36,9 @@ pub(super) struct WriteRecord {
     /// without rows.
     #[prost(message, repeated, tag = "7")]
     pub(super) batches: Vec<Batch>,
+    /// At the origin, an AFTER trigger has run as the role that wrote its row, and not as the role of its moment.
+    #[prost(bool, tag = "8")]
+    pub(super) keeps_roles: bool,
 }
 
 #[derive(Clone, PartialEq, Message)]

@@ -8,7 +8,7 @@ use meridian_datum::{Datum, Result, SqlError, SqlState};
 use meridian_kv_api::Locking;
 use meridian_plan::same_value;
 
-use super::children::OwnRows;
+use super::children::{Arrival, OwnRows};
 use super::conflicts::{Conflict, DELETED, MERGED, SKIPPED};
 use super::guards::{Deed, Guard, Guards};
 use super::intent::Upsert;
@@ -102,7 +102,9 @@ impl<'a> TableTurn<'a> {
             }
             // A plain write has no settings. Its origin has checked the policies that read no unseen change.
             if self.write.is_plain() && stamps.born == seen.born {
-                guards.retain(|guard| guard.reads(|at| self.is_unseen(at, &seen, &stamps)));
+                guards.retain(|guard| {
+                    guard.reads(|at| table.columns[at].generated || self.is_unseen(at, &seen, &stamps))
+                });
             }
         }
         for guard in &guards {
@@ -123,7 +125,7 @@ impl<'a> TableTurn<'a> {
                 assigned,
                 ..Fate::new(Some(&current), Some(&new), doubt)
             })?;
-            self.findings.own_rows.note(table, &new, &[&row.new, &row.moves_to], false);
+            self.findings.own_rows.note(merger, &new, &[&row.new, &row.moves_to], Arrival::Updated);
             self.findings.own_rows.note_found(table, [&current, &new], unseen);
             out.of(is_replicated).old.push(current);
             out.of(is_replicated).new.push(new);
@@ -191,8 +193,9 @@ impl<'a> TableTurn<'a> {
     }
 
     fn is_unseen(&self, ordinal: usize, seen: &RowStamps, stamps: &RowStamps) -> bool {
-        let column = &self.merger.table().columns[ordinal];
-        column.generated || seen.columns.get(&column.id.0) != stamps.columns.get(&column.id.0)
+        let columns = &self.merger.table().columns;
+        let is_set = |at: usize| seen.columns.get(&columns[at].id.0) != stamps.columns.get(&columns[at].id.0);
+        if columns[ordinal].generated { self.merger.derives_from(ordinal, is_set) } else { is_set(ordinal) }
     }
 
     /// Lists a change whose row was deleted or has another key, or rejects a write whose other parts depend on it.
@@ -240,7 +243,6 @@ impl<'a> TableTurn<'a> {
 
     /// Adds the row of an insertion that meets none.
     async fn add(&mut self, row: &RowRecord, new: TableRow, out: &mut Outcomes) -> Result<()> {
-        let table = self.merger.table();
         let has_new_guards = self.has_new_guards(row, Privileges::INSERT)?;
         if has_new_guards {
             self.check_merged(&self.guards(row, Privileges::INSERT, Deed::Insertion)?, &new).await?;
@@ -248,7 +250,7 @@ impl<'a> TableTurn<'a> {
         let doubt = self.doubt(row, false, has_new_guards);
         self.note_fate(row, Privileges::INSERT, || Fate::new(None, Some(&new), doubt))?;
         self.count(row, &Values::new(), &row.new)?;
-        self.findings.own_rows.note(table, &new, &[&row.key, &row.new], false);
+        self.findings.own_rows.note(self.merger, &new, &[&row.key, &row.new], Arrival::Added);
         // A later update in the same write may have set the keys.
         let mut updaters = self.write.recorded_authors(row, Privileges::UPDATE);
         let is_replicated =

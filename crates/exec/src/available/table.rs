@@ -8,7 +8,7 @@ use meridian_catalog::{CatalogSnapshot, MergeRule, Object, RoutineVolatility, Ta
 use meridian_datum::{DataType, Datum, Result, SqlError, SqlState};
 use meridian_kv_api::Locking;
 use meridian_plan::modify::Modify;
-use meridian_plan::{Expr, plan_default, plan_merge, same_value};
+use meridian_plan::{Expr, generated_columns, plan_default, plan_merge, same_value};
 use meridian_types::Key;
 
 use super::conflicts::{Conflict, OVERWRITTEN};
@@ -63,6 +63,8 @@ pub(super) struct TableMerger {
     columns: Vec<ColumnPlan>,
     /// The [domain checks](ColumnPlan::fit) of the key's columns, with their ordinals.
     key_fits: Vec<(usize, Expr)>,
+    /// The expressions of the generated columns, with their ordinals.
+    generated: Vec<(usize, Expr)>,
 }
 
 /// An error rejects only the writes that need the expression.
@@ -204,6 +206,7 @@ impl TableMerger {
             .collect::<Result<_>>()?;
         Ok(TableMerger {
             key_fits,
+            generated: generated_columns(catalog, table)?,
             plan: nested(stmt, table, true)?,
             writer: Arc::new(writer),
             watch: Arc::new(Watch::new(catalog, table)?),
@@ -211,6 +214,12 @@ impl TableMerger {
             columns: layout.columns.iter().map(|c| ColumnPlan::new(stmt, table, c)).collect::<Result<_>>()?,
             layout,
         })
+    }
+
+    /// `true` if the column is generated from one that `counts`.
+    pub(super) fn derives_from(&self, ordinal: usize, counts: impl Fn(usize) -> bool) -> bool {
+        let reads = |e: &Expr| e.any(&mut |e| matches!(e, Expr::Column { index, .. } if counts(*index)));
+        self.generated.iter().any(|(own, e)| *own == ordinal && reads(e))
     }
 
     pub(super) fn table(&self) -> &TableRef {

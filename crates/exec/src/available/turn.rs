@@ -1,6 +1,7 @@
 //! One write at its place in an order of writes, and the unseen rows that its cascades change.
 
 use std::sync::OnceLock;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use meridian_available::Stamp;
 use meridian_catalog::{KeyAction, TableDesc};
@@ -28,17 +29,33 @@ pub struct Turn {
     cascaded: Mutex<Option<(Vec<Conflict>, usize)>>,
     /// Set when the actions of a guarded write begin.
     own_rows: OnceLock<OwnRows>,
+    /// See [`WriteRecord::keeps_roles`](super::record::WriteRecord::keeps_roles).
+    keeps_roles: AtomicBool,
 }
 
 impl Turn {
     /// A turn in the committed order.
     pub fn committed(stamp: Stamp) -> Turn {
-        Turn { stamp, is_tentative: false, cascaded: Mutex::default(), own_rows: OnceLock::new() }
+        Turn {
+            stamp,
+            is_tentative: false,
+            cascaded: Mutex::default(),
+            own_rows: OnceLock::new(),
+            keeps_roles: AtomicBool::new(true),
+        }
     }
 
     /// A turn in a copy's order.
     pub fn tentative(stamp: Stamp) -> Turn {
         Turn { is_tentative: true, ..Turn::committed(stamp) }
+    }
+
+    pub(super) fn set_keeps_roles(&self, keeps_roles: bool) {
+        self.keeps_roles.store(keeps_roles, Ordering::Relaxed);
+    }
+
+    pub(crate) fn keeps_roles(&self) -> bool {
+        self.keeps_roles.load(Ordering::Relaxed)
     }
 
     /// The write has its own cascades already, so every row that is written from now on is one that it has not seen.

@@ -61,7 +61,7 @@ pub(crate) use regional::check_regional;
 pub(crate) use returning::Returning;
 pub(crate) use span_pages::SpanPages;
 pub use triggers::Triggers;
-pub(crate) use triggers::{Fired, RowMap, Trigger};
+pub(crate) use triggers::{Fired, RowMap, Trigger, keeps_role};
 pub(crate) use update::{assign, write};
 
 tunable! {

@@ -100,9 +100,7 @@ impl Triggers {
         if profile.imports_rows {
             return None;
         }
-        // A subscription may act for another table's owner by the time of its commit.
-        let keeps_role = stmt.eval.postgres_version().is_18() || profile.is_restricted;
-        let role: Option<Arc<str>> = keeps_role.then(|| stmt.session.user().into());
+        let role: Option<Arc<str>> = keeps_role(stmt).then(|| stmt.session.user().into());
         let enabled = all.iter().filter(|t| t.enabled.holds_for(is_replica) && is_wanted(t));
         let all = enabled.filter_map(|desc| {
             let function = match stmt.catalog.object(desc.function) {
@@ -476,7 +474,9 @@ impl Fired {
         let (old, new) = (self.old.as_ref(), self.new.as_ref());
         let (table, trigger, written) = (&self.table, &self.trigger, shown.map(Arc::as_ref));
         let call = TriggerCall { table, trigger, event: self.event, old, new, written };
-        match trigger.role.as_deref().filter(|role| **role != *stmt.session.user()) {
+        // The sessions of a merge are all restricted, so a write follows the rule of its origin.
+        let is_kept = stmt.turn.as_ref().is_none_or(|turn| turn.keeps_roles());
+        match trigger.role.as_deref().filter(|role| is_kept && **role != *stmt.session.user()) {
             Some(role) => {
                 let writer = Box::new(stmt.as_role(role));
                 Box::pin(measured(stmt, &writer, &call)).await.map(drop)
@@ -484,6 +484,12 @@ impl Fired {
             None => Box::pin(measured(stmt, stmt, &call)).await.map(drop),
         }
     }
+}
+
+/// `true` if an AFTER trigger runs as the role that has written its row.
+pub(crate) fn keeps_role(stmt: &Statement) -> bool {
+    // A subscription may act for another table's owner by the time of its commit.
+    stmt.eval.postgres_version().is_18() || stmt.session.profile().is_restricted
 }
 
 /// Calls a trigger in the statement `within`. Under EXPLAIN ANALYZE, `stmt` counts the call and its time.

@@ -6,6 +6,7 @@ use meridian_datum::{Datum, Result, SqlError};
 use meridian_plan::same_value;
 
 use super::TableTurn;
+use crate::available::children::Arrival;
 use crate::available::conflicts::{MERGED, SKIPPED};
 use crate::available::guards::{Deed, Guard};
 use crate::available::intent::{Assignments, Upsert};
@@ -41,7 +42,7 @@ impl TableTurn<'_> {
             assigned,
             ..Fate::new(Some(&current), Some(&new), Some(doubt))
         })?;
-        self.findings.own_rows.note(table, &new, &[&row.new], true);
+        self.findings.own_rows.note(self.merger, &new, &[&row.new], Arrival::Met);
         self.replace(row, current, new, out);
         if row.has_triggered {
             self.list(MERGED, row);
@@ -99,8 +100,9 @@ impl TableTurn<'_> {
             let fate = || Fate { assigned, proposed, ..Fate::new(Some(&current), Some(&new), Some(doubt)) };
             self.note_fate(row, Privileges::INSERT, fate)?;
         }
-        let has_met = !set.new.is_empty() || !later.new.is_empty();
-        self.findings.own_rows.note(self.merger.table(), &new, &[&set.new, &later.new], has_met);
+        let arrival =
+            if set.new.is_empty() && later.new.is_empty() { Arrival::Updated } else { Arrival::Met };
+        self.findings.own_rows.note(self.merger, &new, &[&set.new, &later.new], arrival);
         self.replace(row, current, new, out);
         if !upsert.updates || row.has_triggered || upsert.has_stand_in {
             self.list(if upsert.updates { MERGED } else { SKIPPED }, row);
