@@ -180,6 +180,14 @@ impl WriteRecord {
         self.recorded_authors(row, ACTION).next().is_some()
     }
 
+    /// The role of all statements that have written rows, if they have had the same one.
+    pub(super) fn only_user(&self) -> Option<&Role> {
+        let named = self.tables.iter().flat_map(|table| &table.rows).flat_map(|row| &row.authors);
+        let authors = named.filter_map(|at| self.authors.get(*at as usize));
+        let mut users = authors.filter(|author| !author.has_used(ACTION)).map(|author| &author.user);
+        users.next().filter(|first| users.all(|user| user == *first))
+    }
+
     /// The author at a position. Without one it is that of a foreign key's action on the table.
     pub(super) fn author(
         &self,
@@ -325,10 +333,7 @@ impl Authors {
         };
         let (authors, action) = self.of_statement(stmt, table, privilege)?;
         let authors: Vec<u32> = authors.into_iter().map(|a| self.position(a)).collect();
-        let mark = stmt.is_action.then(|| {
-            let login = Role::named(&stmt.catalog, &stmt.session.session_user(), false);
-            self.position(Author { privilege: ACTION.0, user: login.clone(), login, ..Author::default() })
-        });
+        let mark = stmt.is_action.then(|| self.of_moment(stmt));
         for (old, new) in old.iter().zip(new) {
             let earlier = self.of_row(table, &identity(layout, old)?);
             self.by_row
@@ -337,6 +342,14 @@ impl Authors {
                 .extend(earlier.iter().chain(&authors).chain(&mark));
         }
         Ok(authors.first().copied().or_else(|| action.map(|author| self.position(author))))
+    }
+
+    /// The position of an author that has only the statement's roles. In a row's list, it marks an [`ACTION`].
+    pub(super) fn of_moment(&mut self, stmt: &Statement) -> u32 {
+        let (catalog, session) = (&*stmt.catalog, &stmt.session);
+        let user = Role::named(catalog, &session.user(), session.is_unlisted());
+        let login = Role::named(catalog, &session.session_user(), false);
+        self.position(Author { privilege: ACTION.0, user, login, ..Author::default() })
     }
 
     /// The position of an author with the present settings of the statement. No row names it.

@@ -37,7 +37,7 @@ struct OwnRow {
     assigned: Vec<usize>,
     /// The ordinals of the columns in which the write's values have lost.
     lost: Vec<usize>,
-    /// The ordinals of the unassigned columns that an unseen change has set.
+    /// The ordinals of the columns whose values an unseen change has a part in.
     unseen: Vec<usize>,
     /// The ordinals of the columns that an update has changed at this turn.
     changed: Vec<usize>,
@@ -88,12 +88,18 @@ impl OwnRows {
     /// Adds to the [note](Self::note) of an updated row what the update has found. Unseen changes have set `unseen`.
     pub(super) fn note_found(
         &mut self,
-        table: &TableDesc,
+        merger: &TableMerger,
         [old, new]: [&[Datum]; 2],
         mut unseen: Vec<usize>,
     ) {
+        let table = merger.table();
         if let Some(own) = self.rows.get_mut(&name(table, new)) {
-            unseen.retain(|at| !own.assigned.contains(at));
+            unseen.retain(|at| !table.columns[*at].generated && !own.assigned.contains(at));
+            // A generated column may have one source from the write, and another from an unseen change.
+            let is_foreign = |at: usize| unseen.contains(&at) || own.lost.contains(&at);
+            let derived: Vec<usize> =
+                (0..new.len()).filter(|at| merger.derives_from(*at, is_foreign)).collect();
+            unseen.extend(derived);
             own.unseen = unseen;
             own.changed = (0..new.len()).filter(|at| !same_value(&old[*at], &new[*at])).collect();
             own.kept = table.key_ordinals().into_iter().filter(|at| !own.changed.contains(at)).collect();

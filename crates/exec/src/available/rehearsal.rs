@@ -18,6 +18,7 @@ use meridian_catalog::{TableDesc, TriggerEvent};
 use meridian_datum::{Result, SqlError, SqlState};
 use meridian_types::Key;
 
+use super::authors::Role;
 use super::conflicts::Conflict;
 use super::guards::{Deed, Guard, Guards};
 use super::reconcile::with_settings_of;
@@ -385,14 +386,21 @@ impl<'a> Rehearsal<'a> {
             }
             // The AFTER triggers of an action's rows run in the statement that has caused it.
             let actions = acts.iter().map(|act| act.batch.actions).min().unwrap_or_default();
+            // Without batches, a row has no author if an action has changed it, and its cause is not recorded.
+            let only_user = if self.write.batches.is_empty() { self.write.only_user() } else { None };
             for firing in firings {
                 let Some((guard, mut caller)) = caller_of(firing) else { continue };
-                let is_cause = |batch: &&Batch| batch.start == firing.batch.start && batch.actions == actions;
-                if firing.batch.actions > actions
-                    && let Some(cause) = acts.iter().map(|act| act.batch).rfind(is_cause)
-                    && let Some(author) = cause.author.and_then(|at| self.write.authors.get(at as usize))
-                {
-                    caller.act_as(author.user.name(&self.stmt.catalog)?);
+                let is_cause = |batch: &&Batch| {
+                    batch.start == firing.batch.start && batch.actions == actions && !batch.steps.is_empty()
+                };
+                let cause = match firing.batch.actions > actions {
+                    true => {
+                        acts.iter().map(|act| act.batch).rfind(is_cause).and_then(|batch| self.user_of(batch))
+                    }
+                    false => only_user.filter(|_| firing.change.author.is_none()),
+                };
+                if let Some(user) = cause {
+                    caller.act_as(user.name(&self.stmt.catalog)?);
                 }
                 caller.place(firing.batch, actions);
                 caller.after(firing.change.rows(), &written[&firing.write()]).await?;
@@ -411,6 +419,9 @@ impl<'a> Rehearsal<'a> {
         let mut deferred = std::mem::take(&mut progress.deferred);
         for (.., caller) in &mut deferred {
             caller.place(moment, 0);
+            if let Some(user) = self.user_of(moment) {
+                caller.act_as(user.name(&self.stmt.catalog)?);
+            }
         }
         let guards: Vec<&Guard> = deferred.iter().map(|(_, guard, _)| &**guard).collect();
         undone(self.stmt, guards, async {
@@ -424,6 +435,10 @@ impl<'a> Rehearsal<'a> {
         deferred.retain(|(.., caller)| caller.has_deferred());
         progress.deferred = deferred;
         Ok(())
+    }
+
+    fn user_of(&self, batch: &Batch) -> Option<&'a Role> {
+        Some(&self.write.authors.get(batch.author? as usize)?.user)
     }
 
     fn guard(&self, merger: &TableMerger, author: Option<u32>) -> Result<Option<Arc<Guard>>> {

@@ -143,7 +143,8 @@ impl UsedRights {
 
     /// Notes that deferred triggers begin to run.
     pub(crate) fn note_deferred_triggers(&self, stmt: &Statement, is_end: bool) {
-        self.steps.lock().note_deferred_triggers(stmt, is_end);
+        let author = self.authors.lock().of_moment(stmt);
+        self.steps.lock().note_deferred_triggers(stmt, is_end, author);
     }
 
     /// Runs the BEFORE triggers of the row that is written next, and notes the settings that they have found.

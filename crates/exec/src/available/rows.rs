@@ -126,7 +126,7 @@ impl<'a> TableTurn<'a> {
                 ..Fate::new(Some(&current), Some(&new), doubt)
             })?;
             self.findings.own_rows.note(merger, &new, &[&row.new, &row.moves_to], Arrival::Updated);
-            self.findings.own_rows.note_found(table, [&current, &new], unseen);
+            self.findings.own_rows.note_found(merger, [&current, &new], unseen);
             out.of(is_replicated).old.push(current);
             out.of(is_replicated).new.push(new);
             return Ok(true);

@@ -240,10 +240,10 @@ impl Steps {
         Ok(())
     }
 
-    /// Notes that deferred triggers begin to run.
-    pub(super) fn note_deferred_triggers(&mut self, stmt: &Statement, is_end: bool) {
+    /// Notes that deferred triggers begin to run, under the role of this author.
+    pub(super) fn note_deferred_triggers(&mut self, stmt: &Statement, is_end: bool, author: u32) {
         let (all_wait, wait) = if is_end { (Some(false), BTreeMap::new()) } else { stmt.deferred.modes() };
-        self.push(stmt, Batch { all_wait, wait, ..Batch::default() });
+        self.push(stmt, Batch { all_wait, wait, author: Some(author), ..Batch::default() });
     }
 
     fn push(&mut self, stmt: &Statement, batch: Batch) {

@@ -96,7 +96,9 @@ impl Caller {
 
     /// Makes the next calls as `role`, except those of triggers that keep the role which has written their row.
     pub(super) fn act_as(&mut self, role: &str) {
-        *self.stmt = self.stmt.as_role(role);
+        if self.stmt.session.user() != role {
+            *self.stmt = self.stmt.as_role(role);
+        }
     }
 
     /// Calls the BEFORE triggers, and returns their row. 55000 if one skips it.

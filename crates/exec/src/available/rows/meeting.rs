@@ -103,6 +103,10 @@ impl TableTurn<'_> {
         let arrival =
             if set.new.is_empty() && later.new.is_empty() { Arrival::Updated } else { Arrival::Met };
         self.findings.own_rows.note(self.merger, &new, &[&set.new, &later.new], arrival);
+        // The write has chosen its parent by the row that it proposed.
+        let own = self.merger.fill(self.merger.fill(Vec::new(), &row.key)?, &row.new)?;
+        let unseen = (0..new.len()).filter(|at| !same_value(&own[*at], &new[*at])).collect();
+        self.findings.own_rows.note_found(self.merger, [&current, &new], unseen);
         self.replace(row, current, new, out);
         if !upsert.updates || row.has_triggered || upsert.has_stand_in {
             self.list(if upsert.updates { MERGED } else { SKIPPED }, row);
