@@ -130,6 +130,17 @@ async fn views_that_follow_the_renames_of_another_column_are_listed() {
     .await;
     let listed = "[name | setting]\nby_using | renames\nmerged | renames\nnested | renames\nSELECT 3\n";
     assert_eq!(run(&mut s, list).await, listed);
+    // Their printed texts load again.
+    for name in ["by_using", "nested", "merged"] {
+        let copy =
+            format!("do $$ begin execute 'create view {name}_copy as ' || pg_get_viewdef('{name}'); end $$");
+        run(&mut s, &copy).await;
+        assert_eq!(
+            run(&mut s, &format!("table {name}_copy")).await,
+            run(&mut s, &format!("table {name}")).await
+        );
+        run(&mut s, &format!("drop view {name}_copy")).await;
+    }
     // The view now joins by another column, and is still found.
     run(&mut s, "alter table la rename a to p").await;
     assert_eq!(run(&mut s, "table by_using").await, "[c]\n20\nSELECT 1\n");

@@ -382,7 +382,26 @@ impl<'a> JoinScopes<'a> {
                 lookups.push(Lookup { names: vec![name], among });
             }
         }
+        // Earlier releases marked columns that a list of aliases hides. An alias for one would not reach its use.
+        let hidden = self.hidden_columns(&items);
+        for Lookup { names, among } in &mut lookups {
+            names.retain(|name| among.contains(name) || !hidden.contains(&name));
+        }
         lookups
+    }
+
+    /// The columns of the relations within joins that have a list of aliases.
+    fn hidden_columns<'i>(&self, items: &'i [Item]) -> Vec<&'i Named> {
+        let is_join = |item: &&Item| {
+            let (first, last) = (item.tokens.start, item.tokens.end - 1);
+            first < last && self.query(first + 1) == self.query(last)
+        };
+        let joins: Vec<&Range<usize>> = items.iter().filter(is_join).map(|item| &item.tokens).collect();
+        let is_hidden = |item: &&Item| {
+            joins.iter().any(|join| join.start < item.tokens.start && item.tokens.end < join.end)
+        };
+        let columns = items.iter().filter(is_hidden).flat_map(|item| &item.columns);
+        columns.filter(|column| matches!(column, Named::Stored(..))).collect()
     }
 
     /// `true` if a name at this place would be a column without a qualifier.
