@@ -6,7 +6,7 @@ import re
 import time
 from collections import Counter
 from collections.abc import Callable, Iterator
-from contextlib import ExitStack, contextmanager
+from contextlib import ExitStack, contextmanager, suppress
 from dataclasses import dataclass, replace
 from datetime import UTC, datetime, timedelta
 from pathlib import Path
@@ -46,6 +46,7 @@ POSTGRES_BIN = os.environ.get("POSTGRES_BIN", PROGRAMS)
 VERSION = 18 if "POSTGRES_BIN" in os.environ and ") 18" in run(f"{POSTGRES_BIN}/postgres", "--version") else 15
 # A schedule never ends, and a cleanup may wait for `gc.ttl`.
 OPEN_JOBS = "FROM meridian.jobs WHERE finished IS NULL AND kind NOT IN ('schedule', 'clean')"
+JOB_WAITS_MAX = 5
 LONE_CHANGE = re.compile(r"(ALTER TABLE|CREATE (UNIQUE )?INDEX|DROP INDEX) [^;]*")
 MARKS = itertools.count()
 ASYNCHRONOUSLY = "SET schema_change_mode = 'async'"
@@ -188,10 +189,19 @@ class World:
         return str(self.ask("SELECT now()::text")[0][0])
 
     def await_jobs(self) -> None:
-        try:
-            until("the jobs end", lambda: not self.ask(f"SELECT {OPEN_JOBS}"))
-        except TimeoutError:
-            raise Fault("stuck job", self.ask(f"SELECT kind, state, phase, description {OPEN_JOBS}")) from None
+        """On a busy machine a job may be slow, so it has more time while it gets further."""
+        query = f"SELECT kind, state, phase, rows_done, description {OPEN_JOBS} ORDER BY job_id"
+        jobs = self.ask(query)
+        for _ in range(JOB_WAITS_MAX):
+            with suppress(TimeoutError):
+                until("the jobs end", lambda: not self.ask(query))
+                return
+            earlier, jobs = jobs, self.ask(query)
+            if jobs == earlier:
+                break
+            self.note(f"the jobs have gone from {earlier} to {jobs}")
+        if jobs:
+            raise Fault("stuck job", jobs)
 
     def outwait_changes(self) -> None:
         """Changes of a table take turns. So after one that changes nothing, a change in doubt is over for good."""
