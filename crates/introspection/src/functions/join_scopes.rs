@@ -358,7 +358,12 @@ impl<'a> JoinScopes<'a> {
         if using.is_empty() && joins.is_empty() {
             return Vec::new();
         }
-        let items: Vec<Item> = all.clone().filter_map(|at| self.item(at, snapshot)).collect();
+        let mut items: Vec<Item> = all.clone().filter_map(|at| self.item(at, snapshot)).collect();
+        // Earlier releases marked columns that a list of aliases hides, also in the stored list of a join around it.
+        let hidden = self.hidden_columns(&items);
+        for list in items.iter_mut().filter(|item| self.is(item.tokens.start, ")")) {
+            list.columns.retain(|column| !hidden.contains(column));
+        }
         let mut lookups = Vec::new();
         for (at, (names, _)) in &using {
             let among = self.columns(&items, self.tokens[*at].open.unwrap_or(0)..*at, *at, *at);
@@ -382,16 +387,15 @@ impl<'a> JoinScopes<'a> {
                 lookups.push(Lookup { names: vec![name], among });
             }
         }
-        // Earlier releases marked columns that a list of aliases hides. An alias for one would not reach its use.
-        let hidden = self.hidden_columns(&items);
+        // An alias for a hidden column would not reach its use.
         for Lookup { names, among } in &mut lookups {
-            names.retain(|name| among.contains(name) || !hidden.contains(&name));
+            names.retain(|name| among.contains(name) || !hidden.contains(name));
         }
         lookups
     }
 
     /// The columns of the relations within joins that have a list of aliases.
-    fn hidden_columns<'i>(&self, items: &'i [Item]) -> Vec<&'i Named> {
+    fn hidden_columns(&self, items: &[Item]) -> Vec<Named> {
         let is_join = |item: &&Item| {
             let (first, last) = (item.tokens.start, item.tokens.end - 1);
             first < last && self.query(first + 1) == self.query(last)
@@ -401,7 +405,7 @@ impl<'a> JoinScopes<'a> {
             joins.iter().any(|join| join.start < item.tokens.start && item.tokens.end < join.end)
         };
         let columns = items.iter().filter(is_hidden).flat_map(|item| &item.columns);
-        columns.filter(|column| matches!(column, Named::Stored(..))).collect()
+        columns.filter(|column| matches!(column, Named::Stored(..))).cloned().collect()
     }
 
     /// `true` if a name at this place would be a column without a qualifier.
