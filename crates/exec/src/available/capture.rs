@@ -120,6 +120,7 @@ async fn compare(
             });
         }
     }
+    write.last_author = write.is_guarded.then(|| used.authors.lock().of_moment(stmt));
     if !is_plain {
         write.authors = used.authors.lock().recorded(write.is_guarded);
     }

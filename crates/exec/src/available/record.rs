@@ -39,6 +39,9 @@ pub(super) struct WriteRecord {
     /// At the origin, an AFTER trigger has run as the role that wrote its row, and not as the role of its moment.
     #[prost(bool, tag = "8")]
     pub(super) keeps_roles: bool,
+    /// The position of an author with the role that the transaction had at its end.
+    #[prost(uint32, optional, tag = "9")]
+    pub(super) last_author: Option<u32>,
 }
 
 #[derive(Clone, PartialEq, Message)]

@@ -34,9 +34,6 @@ use crate::dml::{TableRow, duplicate_key};
 /// A client's statement in a transaction that has left the modes of constraints alone.
 static PLAIN: LazyLock<Batch> = LazyLock::new(Batch::default);
 
-/// The end of a transaction, at which no trigger waits any longer.
-static END: LazyLock<Batch> = LazyLock::new(|| Batch { all_wait: Some(false), ..Batch::default() });
-
 /// A reason for which triggers must judge a row again.
 pub(super) enum Doubt {
     /// The row is not as the write saw it.
@@ -332,7 +329,9 @@ impl<'a> Rehearsal<'a> {
         }
         if !progress.deferred.is_empty() {
             self.advance(acts, acts.len(), &mut progress).await?;
-            self.call_deferred(&END, &mut progress).await?;
+            // At the end of the transaction no trigger waits any longer.
+            let end = Batch { all_wait: Some(false), author: self.write.last_author, ..Batch::default() };
+            self.call_deferred(&end, &mut progress).await?;
         }
         Ok(progress.listed.into_values().cloned().collect())
     }

@@ -87,8 +87,9 @@ impl<'a> TableTurn<'a> {
         let differs = |at: usize| !same_value(&as_seen[at], &current[at]);
         let has_news = stamps.has_news_for(&seen) || (0..current.len()).any(differs);
         // The row may also lack a change that the write saw, and that was rejected.
+        let lacks_seen = seen.has_news_for(&stamps);
         let has_changed = has_news
-            || seen.has_news_for(&stamps)
+            || lacks_seen
             || row.combined.is_some() && row.combined != merger.layout.combined_sum(&current);
         let (table, privilege) =
             (merger.table(), if row.deletes { Privileges::DELETE } else { Privileges::UPDATE });
@@ -132,7 +133,7 @@ impl<'a> TableTurn<'a> {
             return Ok(true);
         }
         self.note_fate(row, privilege, || Fate::new(Some(&current), None, doubt))?;
-        if has_news || acts_on_change {
+        if has_news || acts_on_change && lacks_seen {
             self.findings.conflicts.push(Conflict::new(DELETED, table, &row.key, row_json(table, &current)));
         }
         // The write may have passed on the amount that it saw, and no check meets the row any more.

@@ -43,6 +43,9 @@ impl TableTurn<'_> {
             ..Fate::new(Some(&current), Some(&new), Some(doubt))
         })?;
         self.findings.own_rows.note(self.merger, &new, &[&row.new], Arrival::Met);
+        let given = self.ordinals(&[&row.key, &row.new]);
+        let unseen = (0..new.len()).filter(|at| !given.contains(at) && !new[*at].is_null()).collect();
+        self.findings.own_rows.note_found(self.merger, [&current, &new], unseen);
         self.replace(row, current, new, out);
         if row.has_triggered {
             self.list(MERGED, row);
