@@ -131,6 +131,13 @@ impl Session {
                 }
             }
         }
+        // The arguments may have changed the schema.
+        if calls == ArgumentCalls::Write && !self.is_current(&plan) {
+            plan = match explain.zip(prepared.parsed.as_ref()) {
+                Some((explain, parsed)) => Arc::new(self.plan(&Arc::new(explain.of(parsed)?), &wanted)?),
+                None => self.current_plan(&prepared)?,
+            };
+        }
         // In the formats that Bind has asked for, where it knew the result.
         let is_asked = |own: &RowDescription, asked: &RowDescription| {
             let types =
