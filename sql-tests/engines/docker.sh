@@ -44,4 +44,9 @@ docker kill trial >/dev/null </dev/null
 docker start trial >/dev/null </dev/null
 await_health
 serves_by_password 116
+
+say pgbench
+pgbench() { PGPASSWORD=$password near pgbench --host $trial_host --username Ann "$@" 'my shop'; }
+pgbench --initialize --quiet
+pgbench --transactions 50 | grep -F 'actually processed: 50/50'
 say "one docker run gives a database that turns healthy, asks for passwords, and keeps its rows"
