@@ -156,6 +156,20 @@ async fn a_bulk_write_can_be_cancelled_within_a_savepoint() {
     assert_eq!(count(&client, "SELECT count(*) FROM log").await, 9);
 }
 
+/// Opens a block with `write` as a first attempt. A transparent retry, as after a stall, would lock all that it reads.
+async fn begin_with(client: &Client, write: &str) {
+    client.batch_execute("SET transparent_retries = off").await.unwrap();
+    for _ in 0..3 {
+        match client.batch_execute(&format!("BEGIN ISOLATION LEVEL READ COMMITTED; {write}")).await {
+            Ok(()) => return,
+            Err(error) if code(&error) == "40001" => eprintln!("{write}: {error:?}"),
+            Err(error) => panic!("{write}: {error:?}"),
+        }
+        client.batch_execute("ROLLBACK").await.unwrap();
+    }
+    panic!("{write} has lost its locks three times");
+}
+
 /// The other session's timeout shows a wait. The writes have more rows than may stay locked and unwritten.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_large_write_locks_only_its_own_rows() {
@@ -168,7 +182,7 @@ async fn a_large_write_locks_only_its_own_rows() {
     for write in
         ["UPDATE t SET pad = 'x' WHERE id % 40 <> 2", "DELETE FROM t USING one WHERE id % 40 <> rest"]
     {
-        large.batch_execute(&format!("BEGIN ISOLATION LEVEL READ COMMITTED; {write}")).await.unwrap();
+        begin_with(&large, write).await;
         for id in [80_000, 472_000] {
             let beside = format!(
                 "BEGIN ISOLATION LEVEL READ COMMITTED; UPDATE t SET pad = 'other' WHERE id = {id} + 2;
