@@ -69,9 +69,14 @@ def likeliest_places(order: list[Transaction], new: Transaction) -> list[int]:
 
 
 def orders(history: list[Transaction]) -> Iterator[list[Transaction]]:
-    """Those with a timestamp keep its order. Each of the others takes every place in turn."""
+    """Those with a timestamp keep its order. Each of the others takes every place in turn.
 
-    def insert(order: list[Transaction], loose: list[Transaction]) -> Iterator[list[Transaction]]:
+    This is a limited discrepancy search: the orders with the fewest transactions out of their likeliest place come first.
+    """
+
+    def insert(order: list[Transaction], loose: list[Transaction], displaced: int) -> Iterator[list[Transaction]]:
+        if not 0 <= displaced <= len(loose):
+            return
         if not loose:
             yield order
             return
@@ -79,13 +84,15 @@ def orders(history: list[Transaction]) -> Iterator[list[Transaction]]:
         choices = [[*order[:place], new, *order[place:]] for place in likeliest_places(order, new)]
         if new.outcome is Outcome.UNKNOWN:
             choices.insert(1, order)
-        for choice in choices:
-            yield from insert(choice, rest)
+        for rank, choice in enumerate(choices):
+            yield from insert(choice, rest, displaced - (rank > 0))
 
     effective = [each for each in history if each.outcome is not Outcome.REFUSED]
     stamped = sorted((each for each in effective if each.timestamp), key=lambda each: each.timestamp or "")
     # The last one varies first. The longest is most likely the change, whose place matters most.
-    return insert(stamped, sorted((e for e in effective if not e.timestamp), key=lambda each: each.ended - each.began))
+    loose = sorted((each for each in effective if not each.timestamp), key=lambda each: each.ended - each.began)
+    for displaced in range(len(loose) + 1):
+        yield from insert(stamped, loose, displaced)
 
 
 def begin_as(db: Database, user: str) -> None:

@@ -29,6 +29,10 @@ class Orders(unittest.TestCase):
         writes = [transaction("a", 1, 6, "a"), transaction("b", 2, 7, "b")]
         self.assertEqual(names_of_orders(transaction("X", 0, 5), *writes), ["Xab", "aXb", "abX"])
 
+    def test_each_order_of_rivals_comes_once(self):
+        rivals = [transaction(name, 0, 5) for name in "XYZ"]
+        self.assertEqual(sorted(names_of_orders(*rivals)), ["XYZ", "XZY", "YXZ", "YZX", "ZXY", "ZYX"])
+
     def test_only_an_unknown_outcome_may_be_left_out(self):
         unknown, refused = (transaction("X", 2, 3, outcome=each) for each in (Outcome.UNKNOWN, Outcome.REFUSED))
         self.assertEqual(names_of_orders(transaction("a", 0, 1, "a"), unknown), ["aX", "a"])
@@ -49,6 +53,14 @@ class Search(unittest.TestCase):
 
     def test_late_rivals_do_not_use_up_the_attempts(self):
         search(self.history, self.attempt)
+
+    def test_two_short_rivals_change_places_where_only_the_final_state_tells(self):
+        def attempt(order):
+            names = [each.user for each in order]
+            if names.index("G") < names.index("R"):
+                raise Fault("present", "the grant is missing")
+
+        search([transaction("G", 6, 8), transaction("R", 7, 9), *self.history], attempt)
 
     def test_an_answer_that_no_order_explains_is_a_fault(self):
         def attempt(order):
