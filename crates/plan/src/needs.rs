@@ -169,6 +169,8 @@ impl Need {
         match self {
             Need::Rows(access) => match &access.owner {
                 None => access.check(who, snapshot),
+                // In the past, what has been dropped since is closed even to the owner of a view over it.
+                Some(_) if who.is_superuser() && snapshot.present().is_some() => Ok(()),
                 Some(owner) => access.check(&Authority::of(snapshot, owner, database, true), snapshot),
             },
             Need::On(id, wanted) => {

@@ -99,6 +99,26 @@ async fn the_past_is_read_under_the_policies_and_the_columns_of_today() {
 }
 
 #[tokio::test]
+async fn only_a_superuser_reads_what_is_dropped_through_its_views() {
+    let (_world, mut root, mut eve) = world().await;
+    run(&mut root, "create table lent as select 1 as id, 7 as n; grant select on lent to eve").await;
+    run(&mut eve, "create table own as select 7 as n").await;
+    for (view, table) in [("of_own", "own"), ("of_view", "of_own"), ("of_lent", "lent")] {
+        run(&mut eve, &format!("create view {view} as select n from {table}")).await;
+    }
+    run(&mut root, "update lent set id = 2").await;
+    let then = format!("as of system time '{}'", value(&mut root, "show commit_timestamp").await);
+    run(&mut root, "drop table own cascade").await;
+    run(&mut root, "alter table lent drop n cascade").await;
+    for name in ["own", "of_own", "of_view", "of_lent"] {
+        for sql in [format!("select n from {name} {then}"), format!("select (select n from {name} {then})")] {
+            assert_eq!(value(&mut root, &sql).await, "7", "{sql}");
+            refused(&mut eve, &sql).await;
+        }
+    }
+}
+
+#[tokio::test]
 async fn a_session_does_not_get_the_rights_of_a_new_role_with_its_name() {
     let (_world, mut root, mut eve) = world().await;
     run(&mut root, "create table secret (word text)").await;
