@@ -472,7 +472,8 @@ impl Binder<'_> {
             return Err(SqlError::unsupported("TRY_CAST"));
         }
         if let Some(to) = super::polymorphic::named(data_type)? {
-            return super::polymorphic::cast(self.typed_expr(e, cx)?, &to).at(position(e));
+            let value = self.expr(e, cx)?;
+            return self.polymorphic_cast(value, &to).at(position(e));
         }
         let to = self.resolver.data_type(data_type).at(position(e))?;
         if let (ast::Expr::Array(a), DataType::Array(element)) = (strip_nested(e), &to) {

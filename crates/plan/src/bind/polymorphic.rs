@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use meridian_catalog::{Callee, Memo, Mode, Object, ObjectId, Parameter, RoutineDesc};
 use meridian_datum::plain::{element_of, multirange_of, range_in};
-use meridian_datum::{DataType, Polymorphic, Result, SqlError, SqlState, TypeCategory};
+use meridian_datum::{DataType, Datum, Polymorphic, Result, SqlError, SqlState, TypeCategory};
 use sqlparser::ast;
 
 use super::expr::{Clause, Cx};
@@ -45,13 +45,32 @@ fn element_with_domain(ty: &DataType) -> Option<DataType> {
     }
 }
 
-/// A cast to a polymorphic type checks that the value fits, and leaves it its own type.
-pub(super) fn cast(value: Expr, to: &DataType) -> Result<Expr> {
-    let from = value.ty();
-    if !to.polymorphic().is_some_and(|kind| fits(kind, &from)) {
-        return Err(SqlError::cannot_cast(&from.to_string(), &to.to_string()));
+/// The type that an untyped value gets in a cast to a polymorphic type. The catalogs' columns of type `anyarray` hold
+/// `text[]`, and clients write `NULL::anyarray` for such a column.
+pub(super) fn stand_in(to: &DataType) -> DataType {
+    match to.polymorphic() {
+        Some(kind) if kind.is_array() => DataType::array(DataType::Text),
+        _ => DataType::Text,
     }
-    Ok(value)
+}
+
+impl Binder<'_> {
+    /// A cast to a polymorphic type checks that the value fits, and leaves it its own type.
+    pub(super) fn polymorphic_cast(&mut self, value: Expr, to: &DataType) -> Result<Expr> {
+        let kind = to.polymorphic().expect("the caller has found a polymorphic type");
+        if value.ty() == DataType::Unknown && (kind.is_array() || kind.is_of_ranges()) {
+            if kind.is_array() && value.as_const().is_some_and(Datum::is_null) {
+                return Ok(Expr::null(stand_in(to)));
+            }
+            let message = format!("cannot accept a value of type {to}");
+            return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message));
+        }
+        let value = self.settle(value)?;
+        if !fits(kind, &value.ty()) {
+            return Err(SqlError::cannot_cast(&value.ty().to_string(), &to.to_string()));
+        }
+        Ok(value)
+    }
 }
 
 /// What the polymorphic types of one call stand for.

@@ -9,9 +9,9 @@ use super::node::{By, Node, Piece};
 use crate::bind::expr::strip_nested;
 use crate::bind::func::{call_syntax, is_row_constructor};
 use crate::bind::literal::signed_number;
-use crate::bind::names_of;
 use crate::bind::operator::prefix_parts;
 use crate::bind::ops::operator_symbol;
+use crate::bind::{names_of, polymorphic};
 use crate::parse::markers::is_whole_row;
 use crate::walk::any_expr;
 
@@ -256,9 +256,6 @@ impl<'q> Writer<'_, 'q> {
                 return self.quantified(left, compare_op, right, false);
             }
             A::AllOp { left, compare_op, right } => return self.quantified(left, compare_op, right, true),
-            A::Cast { expr, data_type, .. } if crate::bind::polymorphic::named(data_type)?.is_some() => {
-                return self.settled(expr);
-            }
             A::Cast { expr, data_type, .. } => return self.explicit_cast(expr, data_type),
             A::AtTimeZone { timestamp, time_zone } => {
                 let mut args = self.taken_arguments("timezone", &[time_zone, timestamp])?;
@@ -332,6 +329,12 @@ impl<'q> Writer<'_, 'q> {
     }
 
     fn explicit_cast(&mut self, e: &'q ast::Expr, ty: &ast::DataType) -> Result<Node<'q>> {
+        if let Some(to) = polymorphic::named(ty)? {
+            return match self.ty(e) {
+                DataType::Unknown => self.coerced(e, &polymorphic::stand_in(&to)),
+                _ => self.expr(e),
+            };
+        }
         let to = self.findings.lookups.data_type(ty)?;
         if to == DataType::Unknown && self.ty(e) == to {
             return self.expr(e);
