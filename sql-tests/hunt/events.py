@@ -10,6 +10,7 @@ from pathlib import Path
 
 import psutil
 from cluster import DATABASE
+from copies import await_frontier
 from disk import Disk
 from faults import OF_OUTAGES, TOO_OLD, Fault
 from operators import fail_over, pause_a_job, recover, rehearse, restart, set_back
@@ -168,6 +169,8 @@ def move(turn: Round, world: World) -> None:
 def collect(turn: Round, world: World) -> None:
     """A short `gc.ttl` passes after the change, and the vacuum takes all that the rounds so far have left."""
     turn.play_calmly()
+    # A standby that lags by more than `gc.ttl` has to rejoin.
+    await_frontier(world)
     past = f"SELECT count(*) FROM {ROOT} AS OF SYSTEM TIME '{world.now()}'"
     settings = ["gc.ttl", "backups.pin_max"]
     for setting in settings:
