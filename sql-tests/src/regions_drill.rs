@@ -3,6 +3,8 @@
 //! The tables get their localities under load. Then each region is cut off in turn, both ways or one way, while rows
 //! move between the regions and the time masters drift. The histories must hold at their isolation level.
 
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use rand::rngs::SmallRng;
@@ -54,7 +56,8 @@ pub async fn run(cluster: &mut Cluster, seed: u64) -> Vec<String> {
         for (table, locality) in tables {
             insist(&url, &format!("ALTER TABLE {table} SET LOCALITY {locality}")).await;
         }
-        let mover = tokio::spawn(move_rows([0, 1, 2].map(|node| cluster.url(node)), tables[0].0, seed));
+        let (urls, has_spread) = ([0, 1, 2].map(|node| cluster.url(node)), Arc::new(AtomicBool::new(false)));
+        let mover = tokio::spawn(move_rows(urls, tables[0].0, seed, has_spread.clone()));
         for (region, fault) in CUTS.iter().cycle().skip(seed as usize % CUTS.len()).take(3).enumerate() {
             eventually_progress(&watched.running).await;
             cut(cluster, *fault, region);
@@ -69,6 +72,9 @@ pub async fn run(cluster: &mut Cluster, seed: u64) -> Vec<String> {
         println!("{name}, {}: {} commits; errors {codes:?}", isolation(seed), counts.ok);
         wrong.extend(violations);
         wrong.extend(check(&url, tables[0].0).await);
+        if !has_spread.load(Ordering::Relaxed) {
+            wrong.push(format!("no row of {} has left its region", tables[0].0));
+        }
     }
     wrong
 }
@@ -83,8 +89,10 @@ async fn insist(url: &str, sql: &str) {
 }
 
 /// Moves a share of the table's rows to some region, again and again. A move changes no value that a history records.
-async fn move_rows(urls: [String; 3], table: &str, seed: u64) {
+/// The last moves may bring all rows together by chance, so `has_spread` tells whether they were ever apart.
+async fn move_rows(urls: [String; 3], table: &str, seed: u64, has_spread: Arc<AtomicBool>) {
     let mut rng = SmallRng::seed_from_u64(seed);
+    let are_apart = format!("SELECT count(DISTINCT meridian_region) > 1 FROM {table}");
     loop {
         let (url, region) = (&urls[rng.random_range(0..3)], REGIONS[rng.random_range(0..3)]);
         let sql = format!(
@@ -96,20 +104,22 @@ async fn move_rows(urls: [String; 3], table: &str, seed: u64) {
         if let Ok(client) = connect(url).await {
             // A move may meet a cut or a conflict.
             let _ = client.batch_execute(&sql).await;
+            if !has_spread.load(Ordering::Relaxed)
+                && let Ok(row) = client.query_one(&are_apart, &[]).await
+            {
+                has_spread.store(row.get(0), Ordering::Relaxed);
+            }
         }
         tokio::time::sleep(MOVE_EVERY).await;
     }
 }
 
-/// Each key is in one region, its claim names that region, and the drill has spread the rows.
+/// Each key is in one region, and its claim names that region.
 async fn check(url: &str, table: &str) -> Option<String> {
-    let sql = format!(
-        "SELECT meridian.check_table('{table}'), count(*) = count(DISTINCT id), count(DISTINCT meridian_region) > 1
-         FROM {table}"
-    );
+    let sql = format!("SELECT meridian.check_table('{table}'), count(*) = count(DISTINCT id) FROM {table}");
     match connect(url).await.unwrap().query_one(&sql, &[]).await {
-        Ok(row) if (0..3).all(|column| row.get::<_, bool>(column)) => None,
-        Ok(row) => Some(format!("{sql}: {:?}", [0, 1, 2].map(|column| row.get::<_, bool>(column)))),
+        Ok(row) if (0..2).all(|column| row.get::<_, bool>(column)) => None,
+        Ok(row) => Some(format!("{sql}: {:?}", [0, 1].map(|column| row.get::<_, bool>(column)))),
         Err(error) => Some(format!("{sql}: {error:?}")),
     }
 }
