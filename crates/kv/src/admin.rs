@@ -436,13 +436,22 @@ impl ClusterAdmin {
         })
     }
 
+    /// The answers of these nodes in their order, without a wait for silent ones.
+    async fn ask_each<T, F: Future<Output = Result<T, KvError>>>(
+        &self,
+        nodes: &[NodeInfo],
+        ask: impl Fn(NodeId) -> F,
+    ) -> Vec<Result<T, KvError>> {
+        join_all(nodes.iter().map(|info| self.gateway.core.while_live(info.node, ask(info.node)))).await
+    }
+
     /// Asks every live node; those that do not answer are left out, as status pages should show what there is.
     async fn ask_all<T, F: Future<Output = Result<Vec<T>, KvError>>>(
         &self,
         ask: impl Fn(NodeId) -> F,
     ) -> Result<Vec<(NodeId, T)>, KvError> {
         let nodes = self.nodes.nodes().await?;
-        let answers = join_all(nodes.iter().map(|info| ask(info.node))).await;
+        let answers = self.ask_each(&nodes, ask).await;
         let rows = nodes
             .iter()
             .zip(answers)
@@ -646,7 +655,7 @@ impl Cluster for ClusterAdmin {
 
     async fn clocks(&self) -> Result<Vec<ClockInfo>, KvError> {
         let nodes = self.nodes.nodes().await?;
-        let clocks = join_all(nodes.iter().map(|info| self.nodes.clock(info.node))).await;
+        let clocks = self.ask_each(&nodes, |node| self.nodes.clock(node)).await;
         let silent = |node| ClockInfo {
             node,
             interval: None,
@@ -665,7 +674,7 @@ impl Cluster for ClusterAdmin {
 
     async fn data_keys(&self) -> Result<Vec<(NodeId, Option<Vec<DataKeyInfo>>)>, KvError> {
         let nodes = self.nodes.nodes().await?;
-        let keys = join_all(nodes.iter().map(|info| self.nodes.data_keys(info.node))).await;
+        let keys = self.ask_each(&nodes, |node| self.nodes.data_keys(node)).await;
         Ok(nodes.iter().zip(keys).map(|(info, keys)| (info.node, keys.ok())).collect())
     }
 

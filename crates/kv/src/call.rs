@@ -320,6 +320,24 @@ impl Core {
         }
     }
 
+    /// Awaits the answer to an administrative request until the node goes silent. The request's own timeout is nearly as
+    /// long as a statement's patience with the store.
+    pub(crate) async fn while_live<T>(
+        &self,
+        node: NodeId,
+        answer: impl Future<Output = Result<T, KvError>>,
+    ) -> Result<T, KvError> {
+        let mut answer = std::pin::pin!(answer);
+        loop {
+            if let Ok(answer) = tokio::time::timeout(limits::LIVENESS_CHECK, &mut answer).await {
+                return answer;
+            }
+            if node != self.node && !self.client.is_live(node) {
+                return Err(KvError::Unavailable { detail: format!("node {node} is silent") });
+            }
+        }
+    }
+
     /// Like [`Core::call`], without lock timeout or cancellation.
     pub(crate) async fn call_patiently(
         &self,

@@ -243,8 +243,8 @@ impl Core {
         stale: &ShardDescriptor,
     ) -> bool {
         let Some(admin) = self.admin.get() else { return false };
-        let held =
-            join_all(nodes.into_iter().map(|node| admin.replicas_within(node, stale.span.clone()))).await;
+        let ask = |node| self.while_live(node, admin.replicas_within(node, stale.span.clone()));
+        let held = join_all(nodes.into_iter().map(ask)).await;
         let mut newest: BTreeMap<GroupId, ShardUpdate> = BTreeMap::new();
         for update in held.into_iter().flatten().flatten().map(ShardUpdate::of_replica) {
             let descriptor = update.descriptor();

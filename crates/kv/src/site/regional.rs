@@ -45,8 +45,8 @@ impl Core {
             Wanted::Key(key) => Span::new(key.clone(), None),
             Wanted::Before(end) => Span::new(Key::MIN, end.cloned()),
         };
-        let asked =
-            self.nodes_in(&region).into_iter().map(|node| admin.replicas_within(node, within.clone()));
+        let ask = |node| self.while_live(node, admin.replicas_within(node, within.clone()));
+        let asked = self.nodes_in(&region).into_iter().map(ask);
         let mut is_found = false;
         for update in join_all(asked).await.into_iter().flatten().flatten().map(ShardUpdate::of_replica) {
             is_found |= self.router.learn(&update) && wanted.is_held_by(&update.descriptor().span);

@@ -10,7 +10,7 @@ use meridian_rpc::admin::{CatalogNews, NodeAddress};
 use meridian_shard::{LockStatus, Outcome, Recovery, ReplicaStatus, Response, Vote};
 use meridian_types::{Ballot, FolderId, NodeId, Slot, Timestamp, TxnId};
 use parking_lot::Mutex;
-use tokio::time::Instant;
+use tokio::time::{Instant, timeout};
 
 use super::fake::*;
 use crate::nodes::{self, node_record};
@@ -50,6 +50,12 @@ impl Nodes {
             false => Ok(()),
         }
     }
+
+    /// Like [`Nodes::check`], but a dead node that hangs does not even refuse.
+    async fn reach(&self, node: NodeId) -> Result<(), KvError> {
+        let hangs = *self.hanging.lock() == Some(node) && self.check(node).is_err();
+        if hangs { std::future::pending().await } else { self.check(node) }
+    }
 }
 
 #[async_trait]
@@ -65,7 +71,7 @@ impl NodeAdmin for Nodes {
     }
 
     async fn replicas(&self, node: NodeId) -> Result<Vec<ReplicaStatus>, KvError> {
-        self.check(node)?;
+        self.reach(node).await?;
         let state = self.fake.state.lock();
         let status = |d: &meridian_shard::ShardDescriptor| {
             let leader = state.leaders.get(&d.group).copied();
@@ -90,7 +96,7 @@ impl NodeAdmin for Nodes {
     }
 
     async fn locks(&self, node: NodeId, _limit: usize) -> Result<Vec<LockStatus>, KvError> {
-        self.check(node).map(|()| Vec::new())
+        self.reach(node).await.map(|()| Vec::new())
     }
 
     async fn transactions(&self, node: NodeId, _limit: usize) -> Result<Vec<(TxnId, u64)>, KvError> {
@@ -110,7 +116,7 @@ impl NodeAdmin for Nodes {
     }
 
     async fn clock(&self, node: NodeId) -> Result<ClockInfo, KvError> {
-        self.check(node)?;
+        self.reach(node).await?;
         let (unsure, sources) = (String::new(), Vec::new());
         Ok(ClockInfo {
             node,
@@ -205,6 +211,21 @@ async fn whoever_notices_a_stale_map_repairs_it() {
     settle().await;
     let groups: Vec<_> = admin.shards().await.unwrap().iter().map(|s| s.group).collect();
     assert_eq!(groups, [1, 2, 3, 77, 4]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_silent_node_holds_up_neither_a_repair_nor_a_status() {
+    let (fake, gateway, nodes, admin) = admin().await;
+    fake.split(3, "m", 77);
+    fake.state.lock().dead.insert(node(3));
+    *nodes.hanging.lock() = Some(node(3));
+    let second = Duration::from_secs(1);
+    timeout(second, begin(&gateway).get(k("n"), Locking::SHARED)).await.unwrap().unwrap();
+    settle().await;
+    assert_eq!(timeout(second, admin.shards()).await.unwrap().unwrap().len(), 5);
+    assert!(timeout(second, admin.locks()).await.unwrap().unwrap().is_empty());
+    let clocks = timeout(second, admin.clocks()).await.unwrap().unwrap();
+    assert_eq!(clocks.iter().map(|clock| clock.unsure.is_empty()).collect::<Vec<_>>(), [true, true, false]);
 }
 
 #[tokio::test(start_paused = true)]
