@@ -6,7 +6,8 @@
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use meridian_catalog::{
-    Authority, CatalogSnapshot, ColumnId, Object, ObjectId, Part, Privileges, Securable, permission_denied,
+    Authority, CatalogSnapshot, ColumnId, Object, ObjectId, Part, Privileges, Securable, TableId,
+    permission_denied,
 };
 use meridian_datum::{Result, SqlError, SqlState};
 
@@ -170,7 +171,7 @@ impl Need {
             Need::Rows(access) => match &access.owner {
                 None => access.check(who, snapshot),
                 // In the past, what has been dropped since is closed even to the owner of a view over it.
-                Some(_) if who.is_superuser() && snapshot.present().is_some() => Ok(()),
+                Some(_) if who.is_superuser() && access.reads_dropped(snapshot) => Ok(()),
                 Some(owner) => access.check(&Authority::of(snapshot, owner, database, true), snapshot),
             },
             Need::On(id, wanted) => {
@@ -214,6 +215,18 @@ impl Need {
 }
 
 impl Access {
+    /// `true` in a read of the past if the object, or a column that is read, has been dropped since.
+    fn reads_dropped(&self, past: &CatalogSnapshot) -> bool {
+        let Some(present) = past.present() else { return false };
+        let has = |catalog: &CatalogSnapshot, id: ColumnId| {
+            catalog
+                .table(TableId(self.object.0))
+                .is_some_and(|table| table.columns.iter().any(|c| c.id == id))
+        };
+        past.owned(self.object).is_some() && present.owned(self.object).is_none()
+            || self.select.iter().flatten().any(|id| has(past, *id) && !has(present, *id))
+    }
+
     fn check(&self, who: &Authority, snapshot: &CatalogSnapshot) -> Result<()> {
         if who.is_superuser() {
             return Ok(());

@@ -106,6 +106,8 @@ async fn only_a_superuser_reads_what_is_dropped_through_its_views() {
     for (view, table) in [("of_own", "own"), ("of_view", "of_own"), ("of_lent", "lent")] {
         run(&mut eve, &format!("create view {view} as select n from {table}")).await;
     }
+    run(&mut root, "create table secret as select 7 as n").await;
+    run(&mut eve, "create view of_secret as select n from secret").await;
     run(&mut root, "update lent set id = 2").await;
     let then = format!("as of system time '{}'", value(&mut root, "show commit_timestamp").await);
     run(&mut root, "drop table own cascade").await;
@@ -116,6 +118,7 @@ async fn only_a_superuser_reads_what_is_dropped_through_its_views() {
             refused(&mut eve, &sql).await;
         }
     }
+    refused(&mut root, &format!("select n from of_secret {then}")).await;
 }
 
 #[tokio::test]
