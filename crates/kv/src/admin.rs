@@ -405,7 +405,7 @@ impl ClusterAdmin {
         urgency: Urgency,
     ) -> BoxFuture<'_, Result<(), KvError>> {
         Box::pin(async move {
-            if !self.nodes.may_lead(node).await? {
+            if !self.gateway.core.while_live(node, self.nodes.may_lead(node)).await? {
                 return Err(KvError::Unavailable { detail: format!("node {node} is not fit to lead") });
             }
             self.transfer(group.get(), node, urgency).await
@@ -434,6 +434,13 @@ impl ClusterAdmin {
                 Err(failure) => Err(failure.into()),
             }
         })
+    }
+
+    /// The live nodes other than this one.
+    async fn live_others(&self) -> Result<Vec<NodeInfo>, KvError> {
+        let mut nodes = self.nodes.nodes().await?;
+        nodes.retain(|info| info.is_live && info.node != self.gateway.core.node);
+        Ok(nodes)
     }
 
     /// The answers of these nodes in their order, without a wait for silent ones.
@@ -537,11 +544,12 @@ impl Cluster for ClusterAdmin {
     }
 
     async fn cut(&self, node: NodeId, span: Span, offsets: Vec<u64>) -> Result<Cuts, KvError> {
-        self.nodes.cut(node, span, offsets).await
+        self.gateway.core.while_live(node, self.nodes.cut(node, span, offsets)).await
     }
 
     async fn call_executor(&self, node: NodeId, message: Bytes) -> Result<Bytes, KvError> {
-        Ok(self.nodes.run_fragment(node, FragmentRequest::of_message(message)).await?.output)
+        let page = self.nodes.run_fragment(node, FragmentRequest::of_message(message));
+        Ok(self.gateway.core.while_live(node, page).await?.output)
     }
 
     async fn call_session(&self, node: NodeId, message: Bytes) -> Result<Bytes, KvError> {
@@ -621,17 +629,14 @@ impl Cluster for ClusterAdmin {
     }
 
     async fn other_sessions(&self) -> Result<Vec<SessionStatus>, KvError> {
-        let here = self.gateway.core.node;
-        let others = self.nodes.nodes().await?.into_iter().filter(|info| info.is_live && info.node != here);
-        let asked = others.map(|info| self.nodes.sessions(info.node));
+        let answers = self.ask_each(&self.live_others().await?, |node| self.nodes.sessions(node)).await;
         // A node that has just gone has no sessions.
-        Ok(join_all(asked).await.into_iter().flatten().flatten().collect())
+        Ok(answers.into_iter().flatten().flatten().collect())
     }
 
     async fn other_statements(&self) -> Result<Vec<(NodeId, Bytes)>, KvError> {
         const REPORT_WITHIN: std::time::Duration = std::time::Duration::from_secs(2);
-        let here = self.gateway.core.node;
-        let others = self.nodes.nodes().await?.into_iter().filter(|info| info.is_live && info.node != here);
+        let others = self.live_others().await?.into_iter();
         let ask = |node| async move {
             Some((node, tokio::time::timeout(REPORT_WITHIN, self.nodes.statements(node)).await.ok()?.ok()?))
         };
@@ -639,18 +644,12 @@ impl Cluster for ClusterAdmin {
     }
 
     async fn other_usage(&self) -> Result<Vec<meridian_kv_api::Usage>, KvError> {
-        let here = self.gateway.core.node;
-        let others = self.nodes.nodes().await?.into_iter().filter(|info| info.is_live && info.node != here);
-        Ok(join_all(others.map(|info| self.nodes.usage(info.node)))
-            .await
-            .into_iter()
-            .flatten()
-            .flatten()
-            .collect())
+        let answers = self.ask_each(&self.live_others().await?, |node| self.nodes.usage(node)).await;
+        Ok(answers.into_iter().flatten().flatten().collect())
     }
 
     async fn signal_session(&self, node: NodeId, session: u64, signal: Signal) -> Result<bool, KvError> {
-        self.nodes.signal_session(node, session, signal).await
+        self.gateway.core.while_live(node, self.nodes.signal_session(node, session, signal)).await
     }
 
     async fn clocks(&self) -> Result<Vec<ClockInfo>, KvError> {

@@ -104,7 +104,8 @@ impl Snapshot {
         let (admin, request) = (self.core.admin.get()?, &request);
         let ask = |node: NodeId, tie: Option<Tie>| -> BoxFuture<'_, Reply<FragmentPage>> {
             Box::pin(async move {
-                match admin.run_fragment(node, FragmentRequest { tie, ..request.clone() }).await {
+                let page = admin.run_fragment(node, FragmentRequest { tie, ..request.clone() });
+                match self.core.while_live(node, page).await {
                     // A fragment yields by leaving its whole span to be read.
                     Ok(page) if tie.is_some() && page.resume.as_ref() == Some(&request.span) => {
                         Reply::Yielded

@@ -112,7 +112,7 @@ impl NodeAdmin for Nodes {
     }
 
     async fn signal_session(&self, node: NodeId, _session: u64, _signal: Signal) -> Result<bool, KvError> {
-        self.check(node).map(|()| false)
+        self.reach(node).await.map(|()| false)
     }
 
     async fn clock(&self, node: NodeId) -> Result<ClockInfo, KvError> {
@@ -224,6 +224,7 @@ async fn a_silent_node_holds_up_neither_a_repair_nor_a_status() {
     settle().await;
     assert_eq!(timeout(second, admin.shards()).await.unwrap().unwrap().len(), 5);
     assert!(timeout(second, admin.locks()).await.unwrap().unwrap().is_empty());
+    assert!(timeout(second, admin.signal_session(node(3), 1, Signal::Cancel)).await.unwrap().is_err());
     let clocks = timeout(second, admin.clocks()).await.unwrap().unwrap();
     assert_eq!(clocks.iter().map(|clock| clock.unsure.is_empty()).collect::<Vec<_>>(), [true, true, false]);
 }
