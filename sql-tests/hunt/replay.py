@@ -71,7 +71,7 @@ def likeliest_places(order: list[Transaction], new: Transaction) -> list[int]:
 def orders(history: list[Transaction]) -> Iterator[list[Transaction]]:
     """Those with a timestamp keep its order. Each of the others takes every place in turn.
 
-    This is a limited discrepancy search: the orders with the fewest transactions out of their likeliest place come first.
+    This is a limited discrepancy search: orders with fewer transactions out of their likeliest place come first.
     """
 
     def insert(order: list[Transaction], loose: list[Transaction], displaced: int) -> Iterator[list[Transaction]]:
