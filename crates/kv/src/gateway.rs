@@ -17,7 +17,6 @@ use meridian_types::{
 use parking_lot::Mutex;
 use tokio::runtime::Handle;
 
-use crate::admin::NodeAdmin;
 use crate::ahead::Splitter;
 use crate::changes::Reach;
 use crate::deadlock::Detector;
@@ -26,6 +25,7 @@ use crate::hedge::Hedging;
 use crate::ids::IdSource;
 use crate::limits::{CHUNK_BYTES, HELD_BYTES_MAX};
 use crate::metered::MeteredClient;
+use crate::node_admin::NodeAdmin;
 use crate::router::Router;
 use crate::site::{Fence, SiteGate};
 use crate::snapshot::Snapshot;

@@ -68,6 +68,7 @@ mod metered;
 pub mod moves;
 mod near;
 mod near_quorum;
+mod node_admin;
 pub mod nodes;
 mod one_round;
 mod outcome;
@@ -108,10 +109,11 @@ mod wait_limits;
 mod waits;
 
 pub use added_replicas::AddedReplicas;
-pub use admin::{ClusterAdmin, NodeAdmin, NodeLoad, NodeReport};
+pub use admin::ClusterAdmin;
 pub use gateway::{Clock, Gateway, GatewayConfig};
 pub use meridian_shard::Digest;
 pub use meta::{ROOT_GROUP, decode_descriptor, encode_descriptor};
+pub use node_admin::{NodeAdmin, NodeLoad, NodeReport};
 #[cfg(feature = "planted-bugs")]
 pub use planted::Planted;
 pub use recovery::Recoverer;

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use meridian_types::NodeId;
 
-use crate::admin::NodeAdmin;
+use crate::node_admin::NodeAdmin;
 
 const PAUSE: Duration = Duration::from_millis(25);
 
