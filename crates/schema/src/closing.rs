@@ -27,7 +27,7 @@ const PAUSE_MIN: Duration = Duration::from_millis(2);
 const PAUSE_MAX: Duration = Duration::from_millis(100);
 /// The longest time between two searches for a deadlock, each of which reads all lock tables.
 const SEARCH_EVERY: Duration = Duration::from_secs(1);
-/// So long the first closure lasts while sessions are in the way. Each later one lasts twice as long.
+/// So long the first closure lasts while sessions are in the way. After one that was too short, it doubles.
 const FIRST_CLOSURE: Duration = Duration::from_millis(100);
 /// So long a change waits for routines that might compute the name of its table.
 const DYNAMIC_SQL_PATIENCE: Duration = Duration::from_secs(2);
@@ -181,9 +181,11 @@ impl DdlServices {
                 // Transactions that overlap leave no gap, unless a closure outlasts them.
                 lasts *= 2;
                 (closed_until, pause) = (Some(Instant::now() + lasts), PAUSE_MIN);
+                suspects.clear();
                 continue;
             };
             if closed_until.take_if(|until| *until <= Instant::now()).is_some() {
+                suspects.clear();
                 continue;
             }
             if !has_told && waited >= NOTICE_AFTER {
@@ -191,21 +193,20 @@ impl DdlServices {
                 self.note(format!("the change waits for the transaction of process {first}"));
             }
             if waited >= next_search {
-                next_search = waited + waited.min(SEARCH_EVERY);
+                // The graph is later than `pids`, and no snapshot. A session's next transaction may wait for the closure
+                // by now, and waits for a closure that has ended may still show. Only a deadlock is found twice in a row.
                 let behind = self.sessions_behind(txn).await?;
-                let deadlocked: Vec<i32> = pids.into_iter().filter(|pid| behind.contains(pid)).collect();
-                if closed_until.is_some() {
-                    // The closure itself may be a part of the cycle.
-                    closed_until.take_if(|_| !deadlocked.is_empty());
-                } else if deadlocked.iter().any(|pid| suspects.contains(pid))
-                    && closing.manner == Manner::GivesWay
-                {
-                    return Err(closing.refusal());
-                } else {
-                    // The graph is no snapshot, and may still have the waits for the closure. A deadlock stays.
-                    heeded.ignored.extend(deadlocked.iter().filter(|pid| suspects.contains(pid)));
-                    next_search = if deadlocked.is_empty() { next_search } else { waited };
-                    suspects = deadlocked;
+                let found: Vec<i32> = pids.into_iter().filter(|pid| behind.contains(pid)).collect();
+                let deadlocked: Vec<i32> = suspects.into_iter().filter(|pid| found.contains(pid)).collect();
+                next_search = if found.is_empty() { waited + waited.min(SEARCH_EVERY) } else { waited };
+                suspects = found;
+                if !deadlocked.is_empty() {
+                    match (closed_until.take(), closing.manner) {
+                        // The closure itself may be a part of the cycle. It was not too short, so the next is no longer.
+                        (Some(_), _) => (suspects, lasts) = (Vec::new(), lasts / 2),
+                        (None, Manner::GivesWay) => return Err(closing.refusal()),
+                        (None, _) => heeded.ignored.extend(deadlocked),
+                    }
                 }
             }
             self.cancel.guard(tokio::time::sleep(pause)).await?;

@@ -150,3 +150,53 @@ fn a_region_that_is_cut_off_goes_on_with_its_own_rows() {
         if found == "4|4|0" { Ok(()) } else { Err(format!("the rows are {found}")) }
     });
 }
+
+/// Makes the change while writers repeat transactions that overlap. Their short ones end during a search for a deadlock,
+/// and their successors then wait for the change.
+fn change_beside_overlapping_writers(globe: &mut Globe, tool: &Sql, change: &str) -> Result<(), String> {
+    let mut writers = Vec::new();
+    let lengths = [(EUROPE, 2.1), (ASIA, 2.7), (EUROPE, 0.6), (ASIA, 0.9), (AMERICA, 0.2)];
+    for (id, (region, seconds)) in lengths.into_iter().enumerate() {
+        let session = globe.connect(region, "defaultdb")?;
+        globe.run(&session, "SET transparent_retries = off")?;
+        let work = format!(
+            "BEGIN ISOLATION LEVEL READ COMMITTED; UPDATE t SET a = a + 1 WHERE id = {id};
+             SELECT pg_sleep({seconds}); COMMIT"
+        );
+        writers.push((globe.send(&session, &work), session, work));
+    }
+    globe.pass(1_000);
+    let (changing, deadline) = (globe.send(tool, change), globe.now() + 30_000);
+    while !globe.is_done(&changing) {
+        if globe.now() > deadline {
+            return Err(format!("{change} starves"));
+        }
+        globe.pass(5);
+        for (sent, session, work) in &mut writers {
+            if globe.is_done(sent) {
+                let ended = std::mem::replace(sent, globe.send(session, work));
+                globe.receive(ended)?;
+            }
+        }
+    }
+    globe.receive(changing)?;
+    writers.into_iter().try_for_each(|(sent, ..)| globe.receive(sent).map(drop))
+}
+
+#[test]
+fn overlapping_writers_do_not_starve_a_change() {
+    script(1, |globe| {
+        let tool = globe.connect(AMERICA, "defaultdb")?;
+        globe.run(&tool, "CREATE TABLE t (id int PRIMARY KEY, a int)")?;
+        globe.run(&tool, "INSERT INTO t SELECT g, 0 FROM generate_series(0, 4) g")?;
+        for change in [
+            "ALTER TABLE t ADD more int",
+            "ALTER TABLE t DROP more",
+            "BEGIN; ALTER TABLE t ADD one int; ALTER TABLE t ADD other int; COMMIT",
+            "BEGIN; LOCK t IN SHARE MODE; COMMIT",
+        ] {
+            change_beside_overlapping_writers(globe, &tool, change)?;
+        }
+        Ok(())
+    });
+}
