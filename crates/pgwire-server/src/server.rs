@@ -144,10 +144,12 @@ pub struct PgService {
 
 impl PgService {
     /// A service without a listener, for clients in this process: in clear text, any number of them.
-    pub fn new(sessions: SessionFactory, shutdown: CancellationToken) -> Self {
+    pub fn new(node: NodeId, sessions: SessionFactory, shutdown: CancellationToken) -> Self {
+        let cancels = Arc::<CancelRegistry>::default();
+        cancels.set_node(node);
         let shared = Shared {
             sessions,
-            cancels: Arc::default(),
+            cancels,
             elsewhere: Box::new(|_, _| {}),
             open: Arc::default(),
             max_connections: usize::MAX,

@@ -262,7 +262,7 @@ impl Host {
             let shutdown = CancellationToken::new();
             let sessions = serving.serve(Some(first), &shutdown).await.expect("nobody decommissions it");
             factory.get_or_init(|| sessions.clone());
-            let served = service.set(PgService::new(sessions, shutdown.clone()));
+            let served = service.set(PgService::new(node, sessions, shutdown.clone()));
             assert!(served.is_ok(), "SQL is served once");
             // Nobody shuts a node down here: it crashes.
             shutdown.cancelled().await;
