@@ -204,7 +204,9 @@ impl DdlServices {
             retry_of = txn.id();
             txn.rollback().await;
             match outcome {
-                Err(Failure::Missed(error)) => tracing::debug!(%error, tried, "a schema change tries again"),
+                Err(Failure::Missed(error)) => {
+                    tracing::debug!(%error, detail = ?error.detail, tried, "a schema change tries again")
+                }
                 outcome => return Ok(outcome.map_err(Failure::into_error)?.since),
             }
         }

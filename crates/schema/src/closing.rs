@@ -27,7 +27,7 @@ const PAUSE_MIN: Duration = Duration::from_millis(2);
 const PAUSE_MAX: Duration = Duration::from_millis(100);
 /// The longest time between two searches for a deadlock, each of which reads all lock tables.
 const SEARCH_EVERY: Duration = Duration::from_secs(1);
-/// So long the first closure lasts while sessions are in the way. After one that was too short, it doubles.
+/// So long the first closure lasts while sessions are in the way. Each later one lasts twice as long.
 const FIRST_CLOSURE: Duration = Duration::from_millis(100);
 /// So long a change waits for routines that might compute the name of its table.
 const DYNAMIC_SQL_PATIENCE: Duration = Duration::from_secs(2);
@@ -185,29 +185,24 @@ impl DdlServices {
                 continue;
             };
             if closed_until.take_if(|until| *until <= Instant::now()).is_some() {
-                suspects.clear();
                 continue;
             }
             if !has_told && waited >= NOTICE_AFTER {
                 has_told = true;
                 self.note(format!("the change waits for the transaction of process {first}"));
             }
-            if waited >= next_search {
-                // The graph is later than `pids`, and no snapshot. A session's next transaction may wait for the closure
-                // by now, and waits for a closure that has ended may still show. Only a deadlock is found twice in a row.
+            // A closure runs its time. A session that it has stopped in a deadlock passes it by itself.
+            if closed_until.is_none() && waited >= next_search {
                 let behind = self.sessions_behind(txn).await?;
                 let found: Vec<i32> = pids.into_iter().filter(|pid| behind.contains(pid)).collect();
-                let deadlocked: Vec<i32> = suspects.into_iter().filter(|pid| found.contains(pid)).collect();
+                // The graph is no snapshot, and may still have the waits for the closure. A deadlock stays.
+                suspects.retain(|pid| found.contains(pid));
+                if !suspects.is_empty() && closing.manner == Manner::GivesWay {
+                    return Err(closing.refusal());
+                }
+                heeded.ignored.append(&mut suspects);
                 next_search = if found.is_empty() { waited + waited.min(SEARCH_EVERY) } else { waited };
                 suspects = found;
-                if !deadlocked.is_empty() {
-                    match (closed_until.take(), closing.manner) {
-                        // The closure itself may be a part of the cycle. It was not too short, so the next is no longer.
-                        (Some(_), _) => (suspects, lasts) = (Vec::new(), lasts / 2),
-                        (None, Manner::GivesWay) => return Err(closing.refusal()),
-                        (None, _) => heeded.ignored.extend(deadlocked),
-                    }
-                }
             }
             self.cancel.guard(tokio::time::sleep(pause)).await?;
             pause = PAUSE_MAX.min(2 * pause);

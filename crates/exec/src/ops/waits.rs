@@ -66,12 +66,15 @@ impl Survey {
         self.own.map(|at| parties[at]).or_else(|| self.own_txn.as_deref().map(Party::Txn))
     }
 
-    fn graph<'a>(&'a self, parties: &[Party<'a>]) -> WaitsFor<Party<'a>> {
+    /// The graph of all waits, except those in `waits_for` for the sessions with the `passed` pids.
+    fn graph<'a>(&'a self, parties: &[Party<'a>], passed: &BTreeSet<i32>) -> WaitsFor<Party<'a>> {
         let mut by_txn: BTreeMap<&str, Party<'a>> = BTreeMap::new();
         let mut by_pid: BTreeMap<i32, Vec<Party<'a>>> = BTreeMap::new();
         for (session, party) in self.sessions.iter().zip(parties) {
             by_txn.extend(session.txn.as_deref().map(|txn| (txn, *party)));
-            by_pid.entry(session.pid).or_default().push(*party);
+            if !passed.contains(&session.pid) {
+                by_pid.entry(session.pid).or_default().push(*party);
+            }
         }
         by_txn.extend(self.own_txn.as_deref().zip(self.own_party(parties)));
         let of_txn = |txn: &'a str| by_txn.get(txn).copied().unwrap_or(Party::Txn(txn));
@@ -101,7 +104,7 @@ impl Survey {
     fn pids_behind(&self) -> BTreeSet<i32> {
         let parties = self.parties();
         let Some(own) = self.own_party(&parties) else { return BTreeSet::new() };
-        let behind = self.graph(&parties).behind(own);
+        let behind = self.graph(&parties, &BTreeSet::new()).behind(own);
         let listed = self.sessions.iter().zip(&parties);
         let waiting = listed.filter(|(_, party)| **party == own || behind.contains(*party));
         waiting.map(|(session, _)| session.pid).collect()
@@ -109,7 +112,10 @@ impl Survey {
 
     /// The greatest of the owners that wait for an advisory lock in a deadlock with `owner`.
     fn victim(&self, owner: LockOwner) -> Option<LockOwner> {
-        let deadlock = self.graph(&self.parties()).deadlock_of(Party::Owner(owner));
+        // A session that queues behind a waiting change or table lock passes it in a deadlock, so nobody need fail.
+        let queued = self.sessions.iter().filter(|session| !session.waits_for.is_empty());
+        let queued = queued.map(|session| session.pid).collect();
+        let deadlock = self.graph(&self.parties(), &queued).deadlock_of(Party::Owner(owner));
         let waiting = self.locks.advisory.iter().filter(|wanted| !wanted.is_granted);
         waiting.map(|wanted| wanted.owner).filter(|other| deadlock.contains(&Party::Owner(*other))).max()
     }

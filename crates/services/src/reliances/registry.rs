@@ -20,7 +20,7 @@ use crate::planted::{Bug, has};
 /// The longest time for which new reliances wait while a closure waits for old ones.
 pub(super) const DRAIN_MAX: Duration = Duration::from_millis(100);
 /// A waiting reliance looks so often whether a closure has expired.
-pub const LOOK_EVERY: Duration = Duration::from_millis(50);
+pub(crate) const LOOK_EVERY: Duration = Duration::from_millis(50);
 /// A closure whose change has gone silent ends after this time. An activation beside a dead node takes less.
 const CLOSURE_LASTS: Duration = Duration::from_secs(5);
 /// The longest time for which a session that was in a change's way lets it go first.

@@ -1,4 +1,4 @@
-//! A writer's wait for a table lock or a schema change.
+//! A transaction's wait for a table lock or a schema change.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -11,11 +11,13 @@ use tokio::time::Instant;
 use super::View;
 use crate::reliances::registry::{Courtesy, LOOK_EVERY};
 
-/// A waiting writer searches for a deadlock after this time, and then at intervals that double up to the longest.
+/// A waiting transaction searches for a deadlock after this time, and then at intervals that double up to the longest.
 const FIRST_SEARCH: Duration = Duration::from_millis(50);
 const SEARCH_EVERY: Duration = Duration::from_secs(2);
-/// A waiting change renews its list of sessions within so many round trips, its own search included.
-const STALE_WAIT_TRIPS: u32 = 5;
+/// A change that has closed its tables renews its list of sessions within this time and so many round trips. It pauses,
+/// and the nodes wait for their reliances.
+const STALE_WAIT: Duration = Duration::from_millis(300);
+const STALE_WAIT_TRIPS: u32 = 3;
 
 impl View {
     /// Waits until `try_list` names no session that goes first. A session that waits for this one lets it in, and
@@ -53,7 +55,7 @@ impl View {
                     } else {
                         // A change may still show its wait for this session's last transaction. A deadlock stays.
                         let farthest = self.shared.kv.geography().farthest_round_trip();
-                        next_search = begun.elapsed() + STALE_WAIT_TRIPS * farthest;
+                        next_search = begun.elapsed() + STALE_WAIT + STALE_WAIT_TRIPS * farthest;
                     }
                 }
                 let _unsignalled = tokio::time::timeout(LOOK_EVERY, changed).await;

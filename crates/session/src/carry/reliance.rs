@@ -11,13 +11,13 @@ use std::sync::Arc;
 use async_trait::boxed;
 use meridian_catalog::{CatalogSnapshot, Impact, Object, ObjectId, TableId};
 use meridian_datum::Result;
-use meridian_exec::{outdated_plan, sql_error};
-use meridian_kv_api::{Awaited, KvError, Reads};
+use meridian_exec::outdated_plan;
+use meridian_kv_api::{Awaited, Reads};
 use meridian_plan::ddl::Ddl;
 use meridian_plan::session::SessionStatement;
 use meridian_plan::{CommandTag, PlannedStatement, StatementPlan};
 use meridian_services::planted::{Bug, has};
-use meridian_services::reliances::registry::{Code, Courtesy, LOOK_EVERY, Need, Reliance};
+use meridian_services::reliances::registry::{Code, Courtesy, Need, Reliance};
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
@@ -53,27 +53,31 @@ pub(super) async fn rely(
     let pid = client.info.lock().pid;
     let impact = if has(Bug::RelianceHoldsNothing) { Impact::NONE } else { impact };
     let (need, shared) = (Arc::new(Need { pid, impact, objects: Mutex::new(objects), code }), &client.shared);
-    let (settings, info) = (&client.settings, &client.info);
-    let note_wait = |pids, awaits| {
-        let mut info = info.lock();
-        (info.waits_for, info.awaits) = (pids, awaits);
+    let list = |courtesy| shared.reliances.try_list(&need, courtesy, &shared.catalog.latest());
+    match list(courtesy) {
+        Ok(reliance) => Ok(Arc::new(reliance)),
+        Err(_) => Box::pin(await_listing(client, txn, courtesy, list)).await.map(Arc::new),
+    }
+}
+
+/// Waits until `list` succeeds with this `courtesy`, or with none in a deadlock.
+async fn await_listing(
+    client: &Client,
+    txn: &Txn,
+    courtesy: Courtesy,
+    list: impl Fn(Courtesy) -> std::result::Result<Reliance, i32>,
+) -> Result<Reliance> {
+    let mut listed = None;
+    let try_list = |asked| {
+        let courtesy = if asked == Courtesy::None { asked } else { courtesy };
+        list(courtesy).map(|reliance| listed = Some(reliance)).err()
     };
-    let listed = client.cancel.guard(async {
-        loop {
-            let changed = shared.reliances.changed.notified();
-            match shared.reliances.try_list(&need, courtesy, &shared.catalog.latest()) {
-                Ok(reliance) => return Ok(Arc::new(reliance)),
-                Err(change) => note_wait(vec![change], Awaited::SchemaChange),
-            }
-            if settings.effective().lock_timeout.is_some_and(|timeout| begun.elapsed() >= timeout) {
-                return Err(sql_error(KvError::LockTimeout));
-            }
-            let _unsignalled = tokio::time::timeout(LOOK_EVERY, changed).await;
-        }
-    });
-    let listed = listed.await;
-    note_wait(Vec::new(), Awaited::Nothing);
-    listed?
+    let (services, id) = (client.ddl_services(txn), txn.attempt.kv.as_ref().and_then(|kv| kv.id()));
+    let behind = || services.sessions_behind(id);
+    client.info.lock().awaits = Awaited::SchemaChange;
+    let opened = client.view.await_opening(&client.cancel, txn.attempt.has_run, try_list, behind).await;
+    client.info.lock().awaits = Awaited::Nothing;
+    opened.map(|()| listed.expect("the wait ends with the listing"))
 }
 
 pub(super) fn is_past_limit(client: &Client, txn: &Txn) -> bool {

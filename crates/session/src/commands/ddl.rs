@@ -113,28 +113,28 @@ impl CachedPlan {
     }
 }
 
-impl Session {
-    /// Collects the node's services and the session's settings for a schema change.
-    pub fn ddl_services(&self) -> DdlServices {
-        let effective = self.client.settings.effective().into_owned();
-        let (statement_job, activate_at) = match &self.client.origin {
+impl Client {
+    /// [`Session::ddl_services`] without the session's temporary objects.
+    pub(crate) fn ddl_services(&self, txn: &Txn) -> DdlServices {
+        let effective = self.settings.effective().into_owned();
+        let (statement_job, activate_at) = match &self.origin {
             Origin::Job { job, activate_at } => (Some(job.clone()), *activate_at),
             Origin::Client | Origin::Node | Origin::Runner(_) => (None, None),
         };
         DdlServices {
-            kv: self.client.shared.kv.clone(),
-            cluster: self.client.shared.cluster.clone(),
-            catalog: self.client.shared.catalog.clone(),
-            cancel: self.client.cancel.clone(),
+            kv: self.shared.kv.clone(),
+            cluster: self.shared.cluster.clone(),
+            catalog: self.shared.catalog.clone(),
+            cancel: self.cancel.clone(),
             owner: effective.role.clone(),
             shards_per_table: effective.shards_per_table,
-            session: self.client.view.clone(),
-            context: self.client.context(&self.txn),
-            random: self.client.volatile.seed(self.client.clock.started).random,
-            memory: self.client.shared.memory_limits(&effective, self.client.memory.supervisor.account()),
-            pace: self.client.shared.server.cluster.pace(),
+            session: self.view.clone(),
+            context: self.context(txn),
+            random: self.volatile.seed(self.clock.started).random,
+            memory: self.shared.memory_limits(&effective, self.memory.supervisor.account()),
+            pace: self.shared.server.cluster.pace(),
             statement_text: "".into(),
-            mandate: self.client.mandate(),
+            mandate: self.mandate(),
             notices: None,
             claimants: None,
             statement_job,
@@ -144,8 +144,16 @@ impl Session {
             is_last: false,
             lock_timeout: effective.lock_timeout,
             scaffolding: Scaffolding { refuses_locking: effective.refuses_locking, ..Default::default() },
-            temporary: self.temporary.as_ref().map(|temporary| temporary.objects.clone()),
+            temporary: None,
         }
+    }
+}
+
+impl Session {
+    /// Collects the node's services and the session's settings for a schema change.
+    pub fn ddl_services(&self) -> DdlServices {
+        let temporary = self.temporary.as_ref().map(|temporary| temporary.objects.clone());
+        DdlServices { temporary, ..self.client.ddl_services(&self.txn) }
     }
 
     /// Runs a schema change, inside the transaction or online as [`Txn::includes`] decides.

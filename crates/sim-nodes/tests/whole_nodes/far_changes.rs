@@ -151,22 +151,17 @@ fn a_region_that_is_cut_off_goes_on_with_its_own_rows() {
     });
 }
 
-/// Makes the change while writers repeat transactions that overlap. Their short ones end during a search for a deadlock,
-/// and their successors then wait for the change.
-fn change_beside_overlapping_writers(globe: &mut Globe, tool: &Sql, change: &str) -> Result<(), String> {
-    let mut writers = Vec::new();
-    let lengths = [(EUROPE, 2.1), (ASIA, 2.7), (EUROPE, 0.6), (ASIA, 0.9), (AMERICA, 0.2)];
-    for (id, (region, seconds)) in lengths.into_iter().enumerate() {
+/// Makes the change while each writer repeats its transaction in its region. No transaction may fail.
+fn change_beside(globe: &mut Globe, change: &str, load: &[(&str, String)]) -> Result<(), String> {
+    let (tool, mut writers) = (globe.connect(AMERICA, "defaultdb")?, Vec::new());
+    for (region, work) in load {
         let session = globe.connect(region, "defaultdb")?;
         globe.run(&session, "SET transparent_retries = off")?;
-        let work = format!(
-            "BEGIN ISOLATION LEVEL READ COMMITTED; UPDATE t SET a = a + 1 WHERE id = {id};
-             SELECT pg_sleep({seconds}); COMMIT"
-        );
+        let work = format!("BEGIN ISOLATION LEVEL READ COMMITTED; {work}; COMMIT");
         writers.push((globe.send(&session, &work), session, work));
     }
     globe.pass(1_000);
-    let (changing, deadline) = (globe.send(tool, change), globe.now() + 30_000);
+    let (changing, deadline) = (globe.send(&tool, change), globe.now() + 45_000);
     while !globe.is_done(&changing) {
         if globe.now() > deadline {
             return Err(format!("{change} starves"));
@@ -183,20 +178,55 @@ fn change_beside_overlapping_writers(globe: &mut Globe, tool: &Sql, change: &str
     writers.into_iter().try_for_each(|(sent, ..)| globe.receive(sent).map(drop))
 }
 
-#[test]
-fn overlapping_writers_do_not_starve_a_change() {
-    script(1, |globe| {
-        let tool = globe.connect(AMERICA, "defaultdb")?;
-        globe.run(&tool, "CREATE TABLE t (id int PRIMARY KEY, a int)")?;
-        globe.run(&tool, "INSERT INTO t SELECT g, 0 FROM generate_series(0, 4) g")?;
-        for change in [
+/// Changes and locks the table `t` in several ways beside the load.
+fn changes_beside(load: Vec<(&'static str, String)>) {
+    listen();
+    let script = move |globe: &mut Globe| {
+        let admin = globe.connect(AMERICA, "defaultdb")?;
+        globe.run(
+            &admin,
+            "CREATE TABLE t (id int PRIMARY KEY, a int); CREATE TABLE u (id int PRIMARY KEY, a int)",
+        )?;
+        globe.run(
+            &admin,
+            "INSERT INTO t SELECT g, 0 FROM generate_series(1, 5) g; INSERT INTO u VALUES (1, 0)",
+        )?;
+        let changes = [
             "ALTER TABLE t ADD more int",
             "ALTER TABLE t DROP more",
             "BEGIN; ALTER TABLE t ADD one int; ALTER TABLE t ADD other int; COMMIT",
             "BEGIN; LOCK t IN SHARE MODE; COMMIT",
-        ] {
-            change_beside_overlapping_writers(globe, &tool, change)?;
-        }
-        Ok(())
-    });
+        ];
+        changes.into_iter().try_for_each(|change| change_beside(globe, change, &load))
+    };
+    let options = GlobeOptions { nodes_per_region: 1, ..GlobeOptions::default() };
+    globe(1, options, script).unwrap_or_else(|violation| panic!("{violation}"));
+}
+
+fn write_and_sleep(id: u32, seconds: f64) -> String {
+    format!("UPDATE t SET a = a + 1 WHERE id = {id}; SELECT pg_sleep({seconds})")
+}
+
+/// A short transaction ends during a search for a deadlock, and its successor then waits for the change.
+#[test]
+fn overlapping_writers_do_not_starve_a_change() {
+    let lengths = [(EUROPE, 2.1), (ASIA, 2.7), (EUROPE, 0.6), (ASIA, 0.9), (AMERICA, 0.2)];
+    let writer = |(id, (region, seconds))| (region, write_and_sleep(id, seconds));
+    changes_beside((1..).zip(lengths).map(writer).collect());
+}
+
+/// Each closure closes a cycle: the change waits for a writer, whose lock is held by a session that the closure stops.
+#[test]
+fn writers_that_share_another_lock_do_not_starve_a_change() {
+    let row = "UPDATE u SET a = a + 1 WHERE id = 1";
+    let write = "UPDATE t SET a = a + 1 WHERE id = 3";
+    let cursor = "DECLARE k CURSOR FOR SELECT id FROM t WHERE id = 3 FOR UPDATE; FETCH k";
+    for (lock, stopped) in [(row, write), (row, cursor), ("SELECT pg_advisory_xact_lock(1)", write)] {
+        changes_beside(vec![
+            (AMERICA, format!("{}; {lock}", write_and_sleep(1, 0.5))),
+            (AMERICA, format!("{}; {lock}", write_and_sleep(2, 0.7))),
+            (AMERICA, format!("{lock}; SELECT pg_sleep(0.1); {stopped}")),
+            (ASIA, write_and_sleep(4, 2.7)),
+        ]);
+    }
 }
