@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use futures::future::OptionFuture;
 use meridian_datum::SqlError;
 use meridian_exec::{CancelHandle, sql_error};
 use meridian_kv_api::KvError;
@@ -21,7 +22,7 @@ const STALE_WAIT_TRIPS: u32 = 3;
 
 impl View {
     /// Waits until `try_list` names no session that goes first. A session that waits for this one lets it in, and
-    /// `behind` finds those. `has_run` is `false` if the transaction holds advisory locks at most.
+    /// `behind` finds those. `has_run` is `false` if the transaction has no locks yet.
     ///
     /// # Errors
     /// 55P03 after `lock_timeout`; a cancellation.
@@ -33,8 +34,9 @@ impl View {
         behind: impl Fn() -> F,
     ) -> Result<(), SqlError> {
         let (begun, mut courtesy) = (Instant::now(), Courtesy::Closures);
-        let mut next_search = if has_run { FIRST_SEARCH } else { SEARCH_EVERY };
-        let mut suspect = None;
+        let may_be_awaited = has_run || self.locks.holds_any();
+        let mut next_search = if may_be_awaited { FIRST_SEARCH } else { SEARCH_EVERY };
+        let (mut search, mut suspect) = (None, None);
         let patience = self.settings.lock().effective().lock_timeout;
         let listed = cancel.guard(async {
             loop {
@@ -45,20 +47,26 @@ impl View {
                 if patience.is_some_and(|patience| waited >= patience) {
                     return Err(sql_error(KvError::LockTimeout));
                 }
-                if waited >= next_search {
+                if search.is_none() && waited >= next_search {
                     next_search = waited + waited.min(SEARCH_EVERY);
-                    if !behind().await?.contains(&first) {
-                        suspect = None;
-                    } else if suspect.replace(first) == Some(first) {
-                        courtesy = Courtesy::None;
-                        continue;
-                    } else {
-                        // A change may still show its wait for this session's last transaction. A deadlock stays.
-                        let farthest = self.shared.kv.geography().farthest_round_trip();
-                        next_search = begun.elapsed() + STALE_WAIT + STALE_WAIT_TRIPS * farthest;
-                    }
+                    search = Some(Box::pin(behind()));
                 }
-                let _unsignalled = tokio::time::timeout(LOOK_EVERY, changed).await;
+                // The search asks every node. One that hangs must delay neither the opening nor the timeout.
+                let found = tokio::select! {
+                    biased;
+                    Some(found) = OptionFuture::from(search.as_mut()) => found,
+                    _ = tokio::time::timeout(LOOK_EVERY, changed) => continue,
+                };
+                search = None;
+                if !found.is_ok_and(|behind| behind.contains(&first)) {
+                    suspect = None;
+                } else if suspect.replace(first) == Some(first) {
+                    courtesy = Courtesy::None;
+                } else {
+                    // A change may still show its wait for this session's last transaction. A deadlock stays.
+                    let farthest = self.shared.kv.geography().farthest_round_trip();
+                    next_search = begun.elapsed() + STALE_WAIT + STALE_WAIT_TRIPS * farthest;
+                }
             }
         });
         let listed = listed.await;
