@@ -14,10 +14,6 @@ pub const END_DATE: i32 = 2_145_031_949;
 pub const MIN_TIMESTAMP: i64 = -211_813_488_000_000_000;
 /// The first microsecond beyond a timestamp's range: 294277-01-01.
 pub const END_TIMESTAMP: i64 = 9_223_371_331_200_000_000;
-/// `-infinity` and `infinity` of dates.
-pub const DATE_INFINITIES: (i32, i32) = (i32::MIN, i32::MAX);
-/// `-infinity` and `infinity` of timestamps.
-pub const TIMESTAMP_INFINITIES: (i64, i64) = (i64::MIN, i64::MAX);
 
 /// Days from 1970-01-01 to 2000-01-01.
 pub const fn epoch_days() -> i64 {

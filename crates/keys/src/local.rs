@@ -282,11 +282,6 @@ pub fn schema_barrier(group: GroupId, table: TableId) -> Bytes {
     key.into()
 }
 
-/// State: all schema barriers of a group.
-pub fn schema_barriers(group: GroupId) -> Span {
-    Span::prefix(&Key::new(group_kind(group, STATE_SCHEMA_BARRIER, 0)))
-}
-
 /// The group and table of [`schema_barrier`].
 pub fn decode_schema_barrier(key: &[u8]) -> Result<(GroupId, TableId), KeyError> {
     let mut r = KeyReader::new(key);
@@ -535,11 +530,6 @@ pub fn node_replica(group: GroupId) -> Bytes {
     let mut key = vec![NODE_REPLICA];
     key.extend_from_slice(&group.get().to_be_bytes());
     key.into()
-}
-
-/// Node: all replicas that live here.
-pub fn node_replicas() -> Span {
-    Span::prefix(&Key::copy_from(&[NODE_REPLICA]))
 }
 
 /// The group of [`node_replica`].

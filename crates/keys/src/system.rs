@@ -600,11 +600,6 @@ impl SystemKey {
         kind_span(ABANDONED)
     }
 
-    /// The span of all notes of this site.
-    pub fn site_notes() -> Span {
-        kind_span(SITE_NOTE)
-    }
-
     /// The span of all rows of the view service.
     pub fn views() -> Span {
         kind_span(VIEW)

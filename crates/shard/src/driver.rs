@@ -438,6 +438,3 @@ pub struct LockStatus {
     /// False for a waiter.
     pub granted: bool,
 }
-
-/// A data engine as replicas see it: read-only.
-pub type SharedReader = Arc<dyn meridian_storage::Reader>;

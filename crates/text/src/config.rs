@@ -144,11 +144,6 @@ impl Config {
         ALL.iter().find(|config| config.name == name)
     }
 
-    /// The configuration whose dictionary has this name.
-    pub fn with_dictionary(name: &str) -> Option<&'static Config> {
-        ALL.iter().find(|config| config.dictionary == name)
-    }
-
     fn stop_words(&self) -> &'static [&'static str] {
         let own = ALL.iter().position(|config| config.number == self.number).expect("there are no others");
         &STOPS[own]

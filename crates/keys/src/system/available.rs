@@ -27,11 +27,6 @@ impl SystemKey {
         below(CONFLICT, &[database.get(), origin])
     }
 
-    /// The span of one write's conflicts.
-    pub fn conflicts_of(database: DescriptorId, origin: u64, number: u64) -> Span {
-        below(CONFLICT, &[database.get(), origin, number])
-    }
-
     /// The span of the lists of all databases' copies.
     pub fn all_copies() -> Span {
         kind_span(COPIES)
