@@ -11,7 +11,7 @@ use meridian_catalog::{
 use meridian_datum::{Datum, Result, SqlError};
 use meridian_introspection::{AdvisoryCall, SessionInfo};
 use meridian_keys::AdvisoryKey;
-use meridian_kv_api::{SessionStatus, Signal, Usage, Use};
+use meridian_kv_api::{SessionStatus, Signal, Usage, Use, merge_jobs};
 use meridian_plan::routine::syntax::Level;
 use meridian_stream::{Lsn, StreamMessage};
 use meridian_types::Duration;
@@ -302,8 +302,13 @@ pub trait SessionView: SessionInfo + Send + Sync {
     /// The rows of the other tables that show the session.
     fn session_rows(&self, which: SessionTable, table: &VirtualTable) -> Rows;
 
-    /// The sessions of all nodes.
-    async fn sessions(&self) -> Result<Vec<SessionStatus>>;
+    /// The sessions of all nodes, and the work of their jobs in the same form.
+    async fn sessions_and_jobs(&self) -> Result<Vec<SessionStatus>>;
+
+    /// The sessions of all nodes. Each has the waits of the job that it waits for.
+    async fn sessions(&self) -> Result<Vec<SessionStatus>> {
+        self.sessions_and_jobs().await.map(merge_jobs)
+    }
 
     /// Shows the sessions whose transactions this one waits for without a lock, by their pids.
     fn note_waits_for(&self, _pids: &[i32]) {}

@@ -93,10 +93,16 @@ impl Drop for JobTxn {
     }
 }
 
+impl SessionStatus {
+    /// `true` if this is no session, but the work of a job.
+    pub fn is_job_work(&self) -> bool {
+        self.id == WORK && self.job.is_some()
+    }
+}
+
 /// Moves the transactions and waits of each job to the sessions that wait for it. Only real sessions remain.
 pub fn merge_jobs(listed: Vec<SessionStatus>) -> Vec<SessionStatus> {
-    let (works, mut sessions): (Vec<_>, Vec<_>) =
-        listed.into_iter().partition(|status| status.id == WORK && status.job.is_some());
+    let (works, mut sessions): (Vec<_>, Vec<_>) = listed.into_iter().partition(SessionStatus::is_job_work);
     for work in &works {
         for client in sessions.iter_mut().filter(|session| session.job == work.job) {
             client.job_txns.extend_from_slice(&work.job_txns);

@@ -22,7 +22,7 @@ use meridian_exec::{
 };
 use meridian_introspection::{AdvisoryAction, AdvisoryCall};
 use meridian_keys::{AdvisoryKey, DescriptorId};
-use meridian_kv_api::{JobWaits, SessionStatus, Signal, Usage, Use, merge_jobs};
+use meridian_kv_api::{JobWaits, SessionStatus, Signal, Usage, Use};
 use meridian_plan::routine::syntax::Level;
 use parking_lot::Mutex;
 use tokio::runtime::Handle;
@@ -582,11 +582,11 @@ impl SessionView for View {
         }
     }
 
-    async fn sessions(&self) -> Result<Vec<SessionStatus>, SqlError> {
+    async fn sessions_and_jobs(&self) -> Result<Vec<SessionStatus>, SqlError> {
         let mut sessions = self.shared.sessions();
         sessions.extend(self.shared.cluster.other_sessions().await.map_err(sql_error)?);
         sessions.extend(self.shared.job_work());
-        Ok(merge_jobs(crate::activity::merge_visitors(sessions)))
+        Ok(crate::activity::merge_visitors(sessions))
     }
 
     fn note_waits_for(&self, pids: &[i32]) {

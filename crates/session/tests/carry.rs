@@ -1,6 +1,7 @@
 //! Open transactions outlive schema changes (docs/decisions/0118). Most sessions here have transparent retries off, so
 //! a transaction that is not carried fails.
 
+mod jobs;
 mod pairs;
 mod reliance;
 mod table_locks;

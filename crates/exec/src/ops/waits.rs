@@ -11,10 +11,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use async_trait::boxed;
 use meridian_catalog::advisory::LockOwner;
 use meridian_datum::Result;
-use meridian_kv_api::{SessionStatus, WaitsFor, txn_name};
+use meridian_kv_api::{SessionStatus, WaitsFor, merge_jobs, txn_name};
 use meridian_types::TxnId;
 
-use super::sessions::{Locks, sessions};
+use super::sessions::Locks;
 use crate::context::Statement;
 
 /// A session and its transaction are one party. Pids cannot name parties, because all sessions of jobs have the pid 0.
@@ -22,7 +22,7 @@ use crate::context::Statement;
 enum Party<'a> {
     /// A session that has or wants advisory locks. Their rows name it even while its node does not answer.
     Owner(LockOwner),
-    /// Any other session, by its place in the list.
+    /// Any other session, or a job that waits for sessions, by its place in the list.
     Session(usize),
     /// A transaction that no session lists.
     Txn(&'a str),
@@ -40,7 +40,14 @@ struct Survey {
 
 impl Survey {
     async fn take(stmt: &Statement, txn: Option<TxnId>) -> Result<Self> {
-        let (sessions, locks) = (sessions(stmt).await?, Locks::read(stmt).await?);
+        let listed = stmt.cancel.guard(stmt.session.sessions_and_jobs()).await??;
+        // An adopted job closes its tables under the pid 0, so the sessions that it stops do not name its client.
+        let waiting_jobs =
+            listed.iter().filter(|status| status.is_job_work() && !status.waits_for.is_empty());
+        let waiting_jobs: Vec<SessionStatus> = waiting_jobs.cloned().collect();
+        let mut sessions = merge_jobs(listed);
+        sessions.extend(waiting_jobs);
+        let locks = Locks::read(stmt).await?;
         let pid = stmt.session.backend_pid();
         let own = sessions.iter().position(|session| session.pid == pid && pid != 0);
         Ok(Survey { sessions, locks, own, own_txn: txn.map(txn_name) })
@@ -112,7 +119,7 @@ impl Survey {
 
     /// The greatest of the owners that wait for an advisory lock in a deadlock with `owner`.
     fn victim(&self, owner: LockOwner) -> Option<LockOwner> {
-        // A session that queues behind a waiting change or table lock passes it in a deadlock, so nobody need fail.
+        // A session that queues behind a waiting change or table lock passes it in a deadlock, which needs no victim.
         let queued = self.sessions.iter().filter(|session| !session.waits_for.is_empty());
         let queued = queued.map(|session| session.pid).collect();
         let deadlock = self.graph(&self.parties(), &queued).deadlock_of(Party::Owner(owner));

@@ -304,8 +304,8 @@ impl SessionView for AsOwner {
         self.session.session_rows(which, table)
     }
 
-    async fn sessions(&self) -> Result<Vec<SessionStatus>> {
-        self.session.sessions().await
+    async fn sessions_and_jobs(&self) -> Result<Vec<SessionStatus>> {
+        self.session.sessions_and_jobs().await
     }
 
     fn note_job(&self, job: Option<u64>) {

@@ -58,6 +58,8 @@ impl View {
                     _ = tokio::time::timeout(LOOK_EVERY, changed) => continue,
                 };
                 search = None;
+                let found =
+                    found.inspect_err(|error| tracing::debug!(%error, "a search for a deadlock has failed"));
                 if !found.is_ok_and(|behind| behind.contains(&first)) {
                     suspect = None;
                 } else if suspect.replace(first) == Some(first) {

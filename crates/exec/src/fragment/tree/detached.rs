@@ -164,7 +164,7 @@ impl SessionView for Detached {
         absent()
     }
 
-    async fn sessions(&self) -> Result<Vec<SessionStatus>> {
+    async fn sessions_and_jobs(&self) -> Result<Vec<SessionStatus>> {
         absent()
     }
 
