@@ -1,7 +1,7 @@
 //! Cancellation of the statement that a session is running, and the end of the session by an administrator.
 
 use std::future::Future;
-use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU32, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
@@ -38,7 +38,20 @@ struct CancelState {
     /// Microseconds since the process began to count; 0 is none.
     deadline: AtomicU64,
     is_client_gone: AtomicBool,
+    /// The number of living [`WithoutClient`]s.
+    without_client: AtomicU32,
     wake: Notify,
+}
+
+/// While this lives, the statement is not ended because its client has left.
+#[derive(Debug)]
+pub struct WithoutClient(CancelHandle);
+
+impl Drop for WithoutClient {
+    fn drop(&mut self) {
+        self.0.0.without_client.fetch_sub(1, Ordering::AcqRel);
+        self.0.0.wake.notify_waiters();
+    }
 }
 
 impl CancelHandle {
@@ -74,6 +87,26 @@ impl CancelHandle {
             self.terminate();
         }
         self.check()
+    }
+
+    /// Lets the statement go on without its client, as it waits for a job. A cancel or an administrator still ends it.
+    #[must_use]
+    pub fn outlive_client(&self) -> WithoutClient {
+        self.0.without_client.fetch_add(1, Ordering::AcqRel);
+        WithoutClient(self.clone())
+    }
+
+    /// Returns once no [`WithoutClient`] lives. `true` if it has waited for that.
+    pub async fn await_need_of_client(&self) -> bool {
+        let mut has_waited = false;
+        loop {
+            let woken = self.0.wake.notified();
+            if self.0.without_client.load(Ordering::Acquire) == 0 {
+                return has_waited;
+            }
+            has_waited = true;
+            woken.await;
+        }
     }
 
     /// The error with which the session ends.

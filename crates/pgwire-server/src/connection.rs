@@ -172,14 +172,17 @@ pub(crate) enum Ending {
     Torn,
 }
 
+/// Returns when the running statement is to end because its client has left.
 async fn lost<R: AsyncRead + Unpin>(
     input: &mut Input<R>,
     check_interval: Option<Duration>,
     cancel: &CancelHandle,
 ) {
-    match check_interval {
-        Some(check_interval) => input.lost(check_interval, || cancel.note_client_gone()).await,
-        None => std::future::pending().await,
+    let Some(check_interval) = check_interval else { return std::future::pending().await };
+    input.lost(check_interval, || cancel.note_client_gone()).await;
+    // After a job, the statement gets another interval to end, or to begin its next job.
+    while cancel.await_need_of_client().await {
+        tokio::time::sleep(check_interval).await;
     }
 }
 

@@ -95,12 +95,41 @@ async fn a_statement_ends_with_its_client(cluster: &Cluster) {
     client.batch_execute("SET statement_timeout = '20s'; DELETE FROM left_behind").await.unwrap();
 }
 
+/// A job whose client has left goes on to its end, and only then does the session end.
+async fn a_job_outlives_its_client(cluster: &Cluster) {
+    let client = connect(&cluster.url(0)).await.unwrap();
+    let objects = "CREATE TABLE orphans (id int PRIMARY KEY, n int);
+        INSERT INTO orphans SELECT g, g FROM generate_series(1, 300) g;
+        CREATE FUNCTION slow(n int) RETURNS int LANGUAGE plpgsql AS 'BEGIN PERFORM pg_sleep(0.01); RETURN n; END'";
+    client.batch_execute(objects).await.unwrap();
+    let settings = b"SET application_name = 'leaves'; SET client_connection_check_interval = '100ms';
+        SET autocommit_dml_mode = 'partitioned_non_atomic'\0";
+    for statement in ["UPDATE orphans SET n = slow(n) + 1", "ALTER TABLE orphans ADD CHECK (slow(n) > 1)"] {
+        let (mut leaves, _) = session(cluster.pg_port(1));
+        leaves.write_all(&message(b"Q", settings)).unwrap();
+        while read_message(&mut leaves).0 != b'Z' {}
+        leaves.write_all(&message(b"Q", format!("{statement}\0").as_bytes())).unwrap();
+        let job = "SELECT state FROM meridian.jobs WHERE description = $1";
+        let state =
+            async || client.query_opt(job, &[&statement]).await.unwrap().map(|row| row.get::<_, String>(0));
+        eventually("the job begins", Duration::from_secs(60), || async { state().await.is_some() }).await;
+        drop(leaves);
+        let listed = "SELECT FROM pg_stat_activity WHERE application_name = 'leaves'";
+        eventually("the session ends", Duration::from_secs(60), || async {
+            client.query(listed, &[]).await.unwrap().is_empty()
+        })
+        .await;
+        assert_eq!(state().await.as_deref(), Some("succeeded"), "{statement}");
+    }
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn clients_that_vanish_and_requests_that_arrive_elsewhere() {
     let cluster = Cluster::start(ClusterKind::Processes, "connections").await;
     silent_clients_are_asked(&cluster).await;
     cancel_requests_find_their_session(&cluster);
     a_statement_ends_with_its_client(&cluster).await;
+    a_job_outlives_its_client(&cluster).await;
 }
 
 /// SIGTERM: a transaction that is under way commits, an idle client is told, and leadership does not wait for leases to end.

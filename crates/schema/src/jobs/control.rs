@@ -116,10 +116,11 @@ impl DdlServices {
         .map_err(catalog_error)
     }
 
-    /// Waits for a job to end, even if another node adopts it. `task` runs the job here, and outlives the statement and
-    /// its client. Cancelling the statement cancels the job.
+    /// Waits for a job to end, even if another node adopts it. `task` runs the job here, and outlives the statement.
+    /// Cancelling the statement cancels the job, so a client that merely leaves must not end the statement.
     pub(crate) async fn follow(&self, id: JobId, task: JoinHandle<Result<()>>) -> Result<()> {
         let mut awaited = Some(self.note_awaited(id));
+        let _without_client = self.cancel.outlive_client();
         let mut task = Some(task);
         let (mut failure, mut has_ended_here) = (None, false);
         let mut interrupted = None;
