@@ -1,7 +1,7 @@
 //! Cancellation of the statement that a session is running, and the end of the session by an administrator.
 
 use std::future::Future;
-use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU32, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
@@ -22,6 +22,8 @@ const BY_ADMINISTRATOR: u8 = 3;
 const BY_TRANSACTION_TIMEOUT: u8 = 4;
 /// So does this one.
 const BY_DEMOTION: u8 = 5;
+/// And this one.
+const BY_SHUTDOWN: u8 = 6;
 
 /// How long a cancelled statement waits for the outcome of a write that is under way.
 const OUTCOME_WITHIN: Duration = Duration::from_secs(5);
@@ -38,20 +40,9 @@ struct CancelState {
     /// Microseconds since the process began to count; 0 is none.
     deadline: AtomicU64,
     is_client_gone: AtomicBool,
-    /// The number of living [`WithoutClient`]s.
-    without_client: AtomicU32,
+    /// The running statement goes on if its client leaves.
+    outlives_client: AtomicBool,
     wake: Notify,
-}
-
-/// While this lives, the statement is not ended because its client has left.
-#[derive(Debug)]
-pub struct WithoutClient(CancelHandle);
-
-impl Drop for WithoutClient {
-    fn drop(&mut self) {
-        self.0.0.without_client.fetch_sub(1, Ordering::AcqRel);
-        self.0.0.wake.notify_waiters();
-    }
 }
 
 impl CancelHandle {
@@ -70,6 +61,11 @@ impl CancelHandle {
         self.set(BY_DEMOTION);
     }
 
+    /// Ends the session with 57P01, because its node stops.
+    pub fn end_by_shutdown(&self) {
+        self.set(BY_SHUTDOWN);
+    }
+
     /// Ends the session with 25P04, because its transaction has taken too long.
     pub fn time_transaction_out(&self) {
         self.set(BY_TRANSACTION_TIMEOUT);
@@ -80,33 +76,29 @@ impl CancelHandle {
         self.0.is_client_gone.store(true, Ordering::Release);
     }
 
+    /// Lets the running statement go on to its end without its client, since it has begun a job. A cancel, a timeout
+    /// or an administrator still ends it.
+    pub fn outlive_client(&self) {
+        self.0.outlives_client.store(true, Ordering::Release);
+    }
+
+    /// Whether the running statement has called [`Self::outlive_client`].
+    pub fn outlives_client(&self) -> bool {
+        self.0.outlives_client.load(Ordering::Acquire)
+    }
+
+    /// Whether the node stops, and no client is left to hear of it.
+    pub fn is_stopped_unattended(&self) -> bool {
+        self.0.reason.load(Ordering::Acquire) == BY_SHUTDOWN && self.0.is_client_gone.load(Ordering::Acquire)
+    }
+
     /// Ends the session if its client has left. A statement that had to wait calls this, so that it takes no effect
     /// after its client has given up.
     pub fn check_client(&self) -> Result<(), SqlError> {
-        if self.0.is_client_gone.load(Ordering::Acquire) {
+        if self.0.is_client_gone.load(Ordering::Acquire) && !self.outlives_client() {
             self.terminate();
         }
         self.check()
-    }
-
-    /// Lets the statement go on without its client, as it waits for a job. A cancel or an administrator still ends it.
-    #[must_use]
-    pub fn outlive_client(&self) -> WithoutClient {
-        self.0.without_client.fetch_add(1, Ordering::AcqRel);
-        WithoutClient(self.clone())
-    }
-
-    /// Returns once no [`WithoutClient`] lives. `true` if it has waited for that.
-    pub async fn await_need_of_client(&self) -> bool {
-        let mut has_waited = false;
-        loop {
-            let woken = self.0.wake.notified();
-            if self.0.without_client.load(Ordering::Acquire) == 0 {
-                return has_waited;
-            }
-            has_waited = true;
-            woken.await;
-        }
     }
 
     /// The error with which the session ends.
@@ -164,6 +156,7 @@ impl CancelHandle {
                 self.0.reason.compare_exchange(reason, RUNNING, Ordering::AcqRel, Ordering::Acquire);
         }
         self.0.deadline.store(0, Ordering::Release);
+        self.0.outlives_client.store(false, Ordering::Release);
     }
 
     /// The error of a cancelled statement.
@@ -285,7 +278,7 @@ fn elapsed_micros() -> u64 {
 #[cold]
 fn cancelled(reason: u8) -> SqlError {
     match reason {
-        BY_ADMINISTRATOR => session_terminated(),
+        BY_ADMINISTRATOR | BY_SHUTDOWN => session_terminated(),
         BY_DEMOTION => SqlError::new(
             SqlState::ADMIN_SHUTDOWN,
             "terminating connection because this site is no longer the primary",

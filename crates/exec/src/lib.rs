@@ -94,7 +94,7 @@ pub mod two_phase;
 mod usage;
 pub mod walk;
 
-pub use cancel::{CancelHandle, WithoutClient};
+pub use cancel::CancelHandle;
 pub use carry::{Carry, Closure, Departure, Footprint, Heeded, Rewrites};
 pub use changes::{ChangeStream, PendingLog, Wanted, record_logging_families, trim_change_log};
 pub use commit_timestamp::pending_with_schema_change;

@@ -104,7 +104,7 @@ impl CancelRegistry {
     /// Ends all sessions, in the middle of a statement where one runs.
     pub(crate) fn terminate_all(&self) {
         for (_, handle, _) in self.0.lock().by_pid.values() {
-            handle.terminate();
+            handle.end_by_shutdown();
         }
     }
 }

@@ -180,8 +180,8 @@ async fn lost<R: AsyncRead + Unpin>(
 ) {
     let Some(check_interval) = check_interval else { return std::future::pending().await };
     input.lost(check_interval, || cancel.note_client_gone()).await;
-    // After a job, the statement gets another interval to end, or to begin its next job.
-    while cancel.await_need_of_client().await {
+    // A later statement of the same request may need its client again.
+    while cancel.outlives_client() {
         tokio::time::sleep(check_interval).await;
     }
 }

@@ -6,6 +6,9 @@ use std::process::Command;
 use std::time::Duration;
 
 use meridian_sql_tests::{Cluster, ClusterKind, connect, eventually};
+use tokio_postgres::Client;
+
+const JOB_WITHIN: Duration = Duration::from_secs(120);
 
 /// The kind of timer that the kernel runs for the server's end of a client's connection.
 fn timer_at_the_server(client: &TcpStream) -> Option<String> {
@@ -95,41 +98,66 @@ async fn a_statement_ends_with_its_client(cluster: &Cluster) {
     client.batch_execute("SET statement_timeout = '20s'; DELETE FROM left_behind").await.unwrap();
 }
 
-/// A job whose client has left goes on to its end, and only then does the session end.
-async fn a_job_outlives_its_client(cluster: &Cluster) {
-    let client = connect(&cluster.url(0)).await.unwrap();
-    let objects = "CREATE TABLE orphans (id int PRIMARY KEY, n int);
-        INSERT INTO orphans SELECT g, g FROM generate_series(1, 300) g;
-        CREATE FUNCTION slow(n int) RETURNS int LANGUAGE plpgsql AS 'BEGIN PERFORM pg_sleep(0.01); RETURN n; END'";
-    client.batch_execute(objects).await.unwrap();
-    let settings = b"SET application_name = 'leaves'; SET client_connection_check_interval = '100ms';
-        SET autocommit_dml_mode = 'partitioned_non_atomic'\0";
-    for statement in ["UPDATE orphans SET n = slow(n) + 1", "ALTER TABLE orphans ADD CHECK (slow(n) > 1)"] {
-        let (mut leaves, _) = session(cluster.pg_port(1));
-        leaves.write_all(&message(b"Q", settings)).unwrap();
-        while read_message(&mut leaves).0 != b'Z' {}
-        leaves.write_all(&message(b"Q", format!("{statement}\0").as_bytes())).unwrap();
-        let job = "SELECT state FROM meridian.jobs WHERE description = $1";
-        let state =
-            async || client.query_opt(job, &[&statement]).await.unwrap().map(|row| row.get::<_, String>(0));
-        eventually("the job begins", Duration::from_secs(60), || async { state().await.is_some() }).await;
-        drop(leaves);
-        let listed = "SELECT FROM pg_stat_activity WHERE application_name = 'leaves'";
-        eventually("the session ends", Duration::from_secs(60), || async {
-            client.query(listed, &[]).await.unwrap().is_empty()
-        })
-        .await;
-        assert_eq!(state().await.as_deref(), Some("succeeded"), "{statement}");
-    }
-}
-
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn clients_that_vanish_and_requests_that_arrive_elsewhere() {
     let cluster = Cluster::start(ClusterKind::Processes, "connections").await;
     silent_clients_are_asked(&cluster).await;
     cancel_requests_find_their_session(&cluster);
     a_statement_ends_with_its_client(&cluster).await;
-    a_job_outlives_its_client(&cluster).await;
+}
+
+/// The state of the job of a statement, once it has one.
+async fn job_state(client: &Client, statement: &str) -> Option<String> {
+    let job = "SELECT state FROM meridian.jobs WHERE description = $1 ORDER BY job_id LIMIT 1";
+    client.query_opt(job, &[&statement]).await.unwrap().map(|row| row.get(0))
+}
+
+/// Sends a statement to the second node, and disconnects at the first notice of its job's progress.
+fn leave_job(cluster: &Cluster, statement: &str) {
+    let settings = b"SET application_name = 'leaves'; SET client_connection_check_interval = '100ms';
+        SET autocommit_dml_mode = 'partitioned_non_atomic'\0";
+    let (mut leaves, _) = session(cluster.pg_port(1));
+    leaves.write_all(&message(b"Q", settings)).unwrap();
+    while read_message(&mut leaves).0 != b'Z' {}
+    leaves.write_all(&message(b"Q", format!("{statement}\0").as_bytes())).unwrap();
+    while !matches!(read_message(&mut leaves).0, b'N' | b'Z') {}
+}
+
+/// The job of a client that has left goes on to its end, even if its node is stopped.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_job_outlives_its_client() {
+    let cluster = Cluster::start(ClusterKind::Processes, "orphans").await;
+    let client = connect(&cluster.url(0)).await.unwrap();
+    for sql in [
+        "SET CLUSTER SETTING shutdown.grace = '1s'",
+        "CREATE TABLE plain (id int PRIMARY KEY, n int); CREATE TABLE parts (LIKE plain) PARTITION BY RANGE (id);
+        CREATE TABLE part PARTITION OF parts DEFAULT",
+        "INSERT INTO plain SELECT g, g FROM generate_series(1, 400) g; INSERT INTO parts TABLE plain",
+        "CREATE FUNCTION slow(n int) RETURNS int LANGUAGE plpgsql AS 'BEGIN PERFORM pg_sleep(0.01); RETURN n; END'",
+    ] {
+        client.batch_execute(sql).await.unwrap();
+    }
+    for statement in [
+        "UPDATE plain SET n = slow(n) + 1",
+        "ALTER TABLE plain ADD CHECK (slow(n) > 1)",
+        "ALTER TABLE parts ADD CHECK (slow(n) > 0)",
+    ] {
+        leave_job(&cluster, statement);
+        let listed = "SELECT FROM pg_stat_activity WHERE application_name = 'leaves'";
+        let has_ended = || async { client.query(listed, &[]).await.unwrap().is_empty() };
+        eventually("the session ends", JOB_WITHIN, has_ended).await;
+        assert_eq!(job_state(&client, statement).await.as_deref(), Some("succeeded"), "{statement}");
+    }
+    let checks =
+        "SELECT FROM pg_constraint WHERE conname IN ('plain_n_check', 'parts_n_check') AND conislocal";
+    assert_eq!(client.query(checks, &[]).await.unwrap().len(), 2);
+
+    let statement = "ALTER TABLE plain ADD CHECK (slow(slow(slow(n))) > 0)";
+    leave_job(&cluster, statement);
+    cluster.signal(1, "TERM");
+    let is_over = || async { job_state(&client, statement).await.is_some_and(|state| state != "running") };
+    eventually("the job ends", JOB_WITHIN, is_over).await;
+    assert_eq!(job_state(&client, statement).await.as_deref(), Some("succeeded"));
 }
 
 /// SIGTERM: a transaction that is under way commits, an idle client is told, and leadership does not wait for leases to end.

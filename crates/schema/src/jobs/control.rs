@@ -120,7 +120,7 @@ impl DdlServices {
     /// Cancelling the statement cancels the job, so a client that merely leaves must not end the statement.
     pub(crate) async fn follow(&self, id: JobId, task: JoinHandle<Result<()>>) -> Result<()> {
         let mut awaited = Some(self.note_awaited(id));
-        let _without_client = self.cancel.outlive_client();
+        self.cancel.outlive_client();
         let mut task = Some(task);
         let (mut failure, mut has_ended_here) = (None, false);
         let mut interrupted = None;
@@ -139,6 +139,11 @@ impl DdlServices {
             if interrupted.is_none()
                 && let Err(e) = self.cancel.check()
             {
+                // A client would learn of a cancel, and could repeat its statement. Without one, the job is adopted.
+                if self.cancel.is_stopped_unattended() {
+                    let message = format!("job {id} goes on at another node");
+                    return Err(SqlError::new(SqlState::STATEMENT_COMPLETION_UNKNOWN, message));
+                }
                 // 55000 means that the job has ended or cannot be cancelled, so keep waiting for its result.
                 match self.wish(id, JobWish::Cancel).await {
                     Err(wrong) if wrong.state != SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE => {

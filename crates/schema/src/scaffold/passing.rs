@@ -36,11 +36,14 @@ pub(super) fn plan(claimed: &BTreeSet<TableId>) -> Bytes {
 }
 
 impl DdlServices {
+    /// `true` if the statement is the only one of its transaction.
+    pub(super) fn is_lone(&self) -> bool {
+        self.is_last && self.scaffolding.may_wait
+    }
+
     /// Notes tables that a statement claims, if it is the only one of its transaction.
     pub(crate) fn note_claimed(&self, tables: impl IntoIterator<Item = TableId>) {
-        if let Some(scaffolds) =
-            self.scaffolding.block.as_ref().filter(|_| self.is_last && self.scaffolding.may_wait)
-        {
+        if let Some(scaffolds) = self.scaffolding.block.as_ref().filter(|_| self.is_lone()) {
             scaffolds.0.lock().claimed.extend(tables);
         }
     }
