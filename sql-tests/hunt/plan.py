@@ -118,6 +118,9 @@ def draw(seed: int, wanted: Sequence[str] = ()) -> Plan:
     strikes = [*events, *random.choices(fillers, k=len(changers) - len(events))]
     rounds = list(zip(random.sample(changers, len(changers)), strikes, strict=True))
     random.shuffle(rounds)
+    if "upgrade" in events:
+        # A site of the last release can't follow a newer primary, so the sites exchange roles only after the upgrade.
+        rounds.sort(key=lambda pair: pair[1] != CALM and EVENTS[pair[1]].needs_standby)
     rounds.sort(key=lambda pair: pair[1] != CALM and EVENTS[pair[1]].is_last)
     return Plan(
         seed=seed,
