@@ -40,7 +40,6 @@ pub(crate) async fn adopt(sessions: &SessionFactory, node: DdlServices, job: Job
 async fn run_job(sessions: &SessionFactory, services: &DdlServices, job: Job) -> Result<(), SqlError> {
     let (lost, is_repeated) = (LostParts::of(&job)?, job.claim > 1);
     let (id, _awaited) = (job.id, services.note_awaited(job.id));
-    services.cancel.outlive_client();
     let running = Running::new(services, job);
     let added = tokio::select! {
         biased;

@@ -76,13 +76,18 @@ impl CancelHandle {
         self.0.is_client_gone.store(true, Ordering::Release);
     }
 
-    /// Lets the running statement go on to its end without its client, since it has begun a job. A cancel, a timeout
-    /// or an administrator still ends it.
-    pub fn outlive_client(&self) {
-        self.0.outlives_client.store(true, Ordering::Release);
+    /// Runs the commit that records a job. Unless that fails, the running statement goes on to its end without its
+    /// client. A cancel, a timeout or an administrator still ends it.
+    pub async fn record_job<T>(
+        &self,
+        commit: impl Future<Output = Result<T, SqlError>>,
+    ) -> Result<T, SqlError> {
+        // Others can see the job before its commit returns.
+        let had_job = self.0.outlives_client.swap(true, Ordering::AcqRel);
+        commit.await.inspect_err(|_| self.0.outlives_client.store(had_job, Ordering::Release))
     }
 
-    /// Whether the running statement has called [`Self::outlive_client`].
+    /// Whether the running statement has a job by [`Self::record_job`].
     pub fn outlives_client(&self) -> bool {
         self.0.outlives_client.load(Ordering::Acquire)
     }
@@ -328,6 +333,20 @@ mod tests {
         handle.cancel();
         handle.reset();
         assert_eq!(handle.check().unwrap_err().state, SqlState::ADMIN_SHUTDOWN);
+    }
+
+    #[tokio::test]
+    async fn a_statement_needs_no_client_from_the_commit_of_its_job_on() {
+        let cancel = CancelHandle::default();
+        cancel.note_client_gone();
+        let conflict = async || cancel.record_job(async { Err::<(), _>(outdated_plan()) }).await.unwrap_err();
+        conflict().await;
+        assert!(!cancel.outlives_client());
+        cancel.record_job(async { cancel.check_client() }).await.unwrap();
+        conflict().await;
+        cancel.check_client().unwrap();
+        cancel.reset();
+        assert_eq!(cancel.check_client().unwrap_err().state, SqlState::ADMIN_SHUTDOWN);
     }
 
     #[tokio::test(start_paused = true)]

@@ -135,7 +135,9 @@ impl<'a> Commit<'a> {
         }
 
         far.iter().for_each(FarCommit::keep_fence);
-        let outcome = self.decide(permit, at).await;
+        let begins_job = self.is_lone() && changes.iter().any(stores_running_job);
+        let decision = self.decide(permit, at);
+        let outcome = if begins_job { services.cancel.record_job(decision).await } else { decision.await };
         if is_ambiguous(&outcome) {
             return Err(Failure::Unconfirmed(outcome.expect_err("the outcome is unknown")));
         }
@@ -404,6 +406,10 @@ impl<'a> Commit<'a> {
         }
         Ok(is_found)
     }
+}
+
+fn stores_running_job(change: &CatalogChange) -> bool {
+    matches!(change, CatalogChange::SetJob(job) if job.state == JobState::Running)
 }
 
 /// Fills in the fields that depend on the activation time. A running job's lease is counted from `at`: the announcement

@@ -112,15 +112,16 @@ async fn job_state(client: &Client, statement: &str) -> Option<String> {
     client.query_opt(job, &[&statement]).await.unwrap().map(|row| row.get(0))
 }
 
-/// Sends a statement to the second node, and disconnects at the first notice of its job's progress.
-fn leave_job(cluster: &Cluster, statement: &str) {
-    let settings = b"SET application_name = 'leaves'; SET client_connection_check_interval = '100ms';
+/// Sends a statement to the second node, and disconnects as soon as `client` can see its job.
+async fn leave_job(cluster: &Cluster, client: &Client, statement: &str) {
+    let settings = b"SET application_name = 'leaves'; SET client_connection_check_interval = '1ms';
         SET autocommit_dml_mode = 'partitioned_non_atomic'\0";
     let (mut leaves, _) = session(cluster.pg_port(1));
     leaves.write_all(&message(b"Q", settings)).unwrap();
     while read_message(&mut leaves).0 != b'Z' {}
     leaves.write_all(&message(b"Q", format!("{statement}\0").as_bytes())).unwrap();
-    while !matches!(read_message(&mut leaves).0, b'N' | b'Z') {}
+    let is_listed = || async { job_state(client, statement).await.is_some() };
+    eventually("the job is listed", JOB_WITHIN, is_listed).await;
 }
 
 /// The job of a client that has left goes on to its end, even if its node is stopped.
@@ -142,7 +143,7 @@ async fn a_job_outlives_its_client() {
         "ALTER TABLE plain ADD CHECK (slow(n) > 1)",
         "ALTER TABLE parts ADD CHECK (slow(n) > 0)",
     ] {
-        leave_job(&cluster, statement);
+        leave_job(&cluster, &client, statement).await;
         let listed = "SELECT FROM pg_stat_activity WHERE application_name = 'leaves'";
         let has_ended = || async { client.query(listed, &[]).await.unwrap().is_empty() };
         eventually("the session ends", JOB_WITHIN, has_ended).await;
@@ -153,7 +154,7 @@ async fn a_job_outlives_its_client() {
     assert_eq!(client.query(checks, &[]).await.unwrap().len(), 2);
 
     let statement = "ALTER TABLE plain ADD CHECK (slow(slow(slow(n))) > 0)";
-    leave_job(&cluster, statement);
+    leave_job(&cluster, &client, statement).await;
     cluster.signal(1, "TERM");
     let is_over = || async { job_state(&client, statement).await.is_some_and(|state| state != "running") };
     eventually("the job ends", JOB_WITHIN, is_over).await;

@@ -76,7 +76,7 @@ impl DdlServices {
         transact_sql(&*self.kv, Attempts::ONCE, |txn| async move {
             self.cancel.check()?;
             job.put(&*txn).await.map_err(catalog_error)?;
-            txn.commit().await.map_err(sql_error)?;
+            self.cancel.record_job(async { txn.commit().await.map_err(sql_error) }).await?;
             Ok(job.id)
         })
         .await
@@ -117,10 +117,9 @@ impl DdlServices {
     }
 
     /// Waits for a job to end, even if another node adopts it. `task` runs the job here, and outlives the statement.
-    /// Cancelling the statement cancels the job, so a client that merely leaves must not end the statement.
+    /// Cancelling the statement cancels the job.
     pub(crate) async fn follow(&self, id: JobId, task: JoinHandle<Result<()>>) -> Result<()> {
         let mut awaited = Some(self.note_awaited(id));
-        self.cancel.outlive_client();
         let mut task = Some(task);
         let (mut failure, mut has_ended_here) = (None, false);
         let mut interrupted = None;

@@ -99,10 +99,6 @@ impl BlockJob {
         services.scaffolding.job = Some(self.id());
         self.running.begin_statement(&stages[0].subject, &statement.statement_text, plan);
         let _awaited = statement.note_awaited(self.id());
-        // A block needs its client for the commit.
-        if statement.is_lone() {
-            statement.cancel.outlive_client();
-        }
         let work = statement.work_for(self.id(), async move {
             let _turn = job.turn.lock().await;
             for stage in stages {

@@ -421,10 +421,14 @@ impl DdlServices {
         catalog: Arc<CatalogSnapshot>,
     ) -> Result<()> {
         let known = scaffolds.0.lock().job.clone();
-        let job = match known {
-            Some(job) => job,
-            None => BlockJob::begin(self, &stages[0].subject).await?,
+        let job = async {
+            match known {
+                Some(job) => Ok(job),
+                None => BlockJob::begin(self, &stages[0].subject).await,
+            }
         };
+        // A block needs its client for the commit.
+        let job = if self.is_lone() { self.cancel.record_job(job).await? } else { job.await? };
         scaffolds.0.lock().job = Some(job.clone());
         self.block.iter().for_each(|draft| draft.lock().own_scaffolds(job.id()));
         let holds: Holds =
