@@ -49,6 +49,8 @@ async fn run_job(sessions: &SessionFactory, services: &DdlServices, job: Job) ->
     };
     match added {
         Err(error) if is_outage(&error) => Err(error),
+        // The node stops, and no client is left to hear which parts are missing.
+        Err(error) | Ok(Some(error)) if services.cancel.is_stopped_unattended() => Err(error),
         Err(error) | Ok(Some(error)) => running.end(Some(&error)).await,
         Ok(None) => running.end(None).await,
     }
