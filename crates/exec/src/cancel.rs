@@ -40,6 +40,8 @@ struct CancelState {
     /// Microseconds since the process began to count; 0 is none.
     deadline: AtomicU64,
     is_client_gone: AtomicBool,
+    /// The client has been gone for longer than a statement may go on without it.
+    is_client_overdue: AtomicBool,
     /// The running statement goes on if its client leaves.
     outlives_client: AtomicBool,
     wake: Notify,
@@ -76,6 +78,12 @@ impl CancelHandle {
         self.0.is_client_gone.store(true, Ordering::Release);
     }
 
+    /// Ends the session because its client has left. If the running statement has a job, the next one ends it.
+    pub fn end_by_lost_client(&self) {
+        self.0.is_client_overdue.store(true, Ordering::Release);
+        self.set_outlives_client(self.outlives_client());
+    }
+
     /// Runs the commit that records a job. Unless that fails, the running statement goes on to its end without its
     /// client. A cancel, a timeout or an administrator still ends it.
     pub async fn record_job<T>(
@@ -84,11 +92,18 @@ impl CancelHandle {
     ) -> Result<T, SqlError> {
         // Others can see the job before its commit returns.
         let had_job = self.0.outlives_client.swap(true, Ordering::AcqRel);
-        commit.await.inspect_err(|_| self.0.outlives_client.store(had_job, Ordering::Release))
+        commit.await.inspect_err(|_| self.set_outlives_client(had_job))
+    }
+
+    fn set_outlives_client(&self, outlives: bool) {
+        self.0.outlives_client.store(outlives, Ordering::Release);
+        if !outlives && self.0.is_client_overdue.load(Ordering::Acquire) {
+            self.terminate();
+        }
     }
 
     /// Whether the running statement has a job by [`Self::record_job`].
-    pub fn outlives_client(&self) -> bool {
+    fn outlives_client(&self) -> bool {
         self.0.outlives_client.load(Ordering::Acquire)
     }
 
@@ -152,8 +167,14 @@ impl CancelHandle {
         self.0.reason.load(Ordering::Acquire) != RUNNING
     }
 
-    /// Forgets a cancellation: a statement begins.
+    /// A statement begins, without the cancellation and the job of the last one.
     pub fn reset(&self) {
+        self.forget_cancellation();
+        self.set_outlives_client(false);
+    }
+
+    /// Forgets a cancellation and the deadline, but not the end of the session.
+    pub fn forget_cancellation(&self) {
         let reason = self.0.reason.load(Ordering::Acquire);
         if reason != RUNNING && reason < BY_ADMINISTRATOR {
             // Fails only where an administrator has just ended the session.
@@ -161,7 +182,6 @@ impl CancelHandle {
                 self.0.reason.compare_exchange(reason, RUNNING, Ordering::AcqRel, Ordering::Acquire);
         }
         self.0.deadline.store(0, Ordering::Release);
-        self.0.outlives_client.store(false, Ordering::Release);
     }
 
     /// The error of a cancelled statement.
@@ -344,9 +364,11 @@ mod tests {
         assert!(!cancel.outlives_client());
         cancel.record_job(async { cancel.check_client() }).await.unwrap();
         conflict().await;
+        cancel.end_by_lost_client();
+        cancel.forget_cancellation();
         cancel.check_client().unwrap();
         cancel.reset();
-        assert_eq!(cancel.check_client().unwrap_err().state, SqlState::ADMIN_SHUTDOWN);
+        assert_eq!(cancel.check().unwrap_err().state, SqlState::ADMIN_SHUTDOWN);
     }
 
     #[tokio::test(start_paused = true)]

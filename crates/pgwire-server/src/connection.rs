@@ -145,7 +145,6 @@ where
                     biased;
                     next = &mut step => next,
                     () = lost(input, check_interval, &cancel) => {
-                        cancel.terminate();
                         let _stopped = tokio::time::timeout(STOP_WITHIN, &mut step).await;
                         return Ending::Torn;
                     }
@@ -172,7 +171,7 @@ pub(crate) enum Ending {
     Torn,
 }
 
-/// Returns when the running statement is to end because its client has left.
+/// Ends the session if its client leaves during a request, and returns then. A statement with a job goes on instead.
 async fn lost<R: AsyncRead + Unpin>(
     input: &mut Input<R>,
     check_interval: Option<Duration>,
@@ -180,10 +179,8 @@ async fn lost<R: AsyncRead + Unpin>(
 ) {
     let Some(check_interval) = check_interval else { return std::future::pending().await };
     input.lost(check_interval, || cancel.note_client_gone()).await;
-    // A later statement of the same request may need its client again.
-    while cancel.outlives_client() {
-        tokio::time::sleep(check_interval).await;
-    }
+    cancel.end_by_lost_client();
+    cancel.terminated().await;
 }
 
 /// A connection's session, output sink and protocol state.

@@ -106,34 +106,38 @@ async fn clients_that_vanish_and_requests_that_arrive_elsewhere() {
     a_statement_ends_with_its_client(&cluster).await;
 }
 
-/// The state of the job of a statement, once it has one.
+/// The state of a statement's job, once it has one. For UNDROP, the job that follows its restore takes over.
 async fn job_state(client: &Client, statement: &str) -> Option<String> {
-    let job = "SELECT state FROM meridian.jobs WHERE description = $1 ORDER BY job_id LIMIT 1";
+    let job = "SELECT state FROM meridian.jobs WHERE description = $1 ORDER BY kind = 'undrop' DESC, job_id LIMIT 1";
     client.query_opt(job, &[&statement]).await.unwrap().map(|row| row.get(0))
 }
 
-/// Sends a statement to the second node, and disconnects as soon as `client` can see its job.
+/// Sends a statement and a DELETE to the second node. Disconnects as soon as `client` can see the statement's job.
 async fn leave_job(cluster: &Cluster, client: &Client, statement: &str) {
     let settings = b"SET application_name = 'leaves'; SET client_connection_check_interval = '1ms';
         SET autocommit_dml_mode = 'partitioned_non_atomic'\0";
     let (mut leaves, _) = session(cluster.pg_port(1));
     leaves.write_all(&message(b"Q", settings)).unwrap();
     while read_message(&mut leaves).0 != b'Z' {}
-    leaves.write_all(&message(b"Q", format!("{statement}\0").as_bytes())).unwrap();
+    let queries = [statement, "DELETE FROM kept"].map(|sql| message(b"Q", format!("{sql}\0").as_bytes()));
+    leaves.write_all(&queries.concat()).unwrap();
     let is_listed = || async { job_state(client, statement).await.is_some() };
     eventually("the job is listed", JOB_WITHIN, is_listed).await;
 }
 
-/// The job of a client that has left goes on to its end, even if its node is stopped.
+/// The job of a client that has left goes on to its end, even if its node is stopped. The next statement does not run.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_job_outlives_its_client() {
-    let cluster = Cluster::start(ClusterKind::Processes, "orphans").await;
+    let mut cluster = Cluster::start(ClusterKind::Processes, "orphans").await;
     let client = connect(&cluster.url(0)).await.unwrap();
     for sql in [
         "SET CLUSTER SETTING shutdown.grace = '1s'",
         "CREATE TABLE plain (id int PRIMARY KEY, n int); CREATE TABLE parts (LIKE plain) PARTITION BY RANGE (id);
         CREATE TABLE part PARTITION OF parts DEFAULT",
         "INSERT INTO plain SELECT g, g FROM generate_series(1, 400) g; INSERT INTO parts TABLE plain",
+        "CREATE TABLE kept AS SELECT 1 AS n; CREATE TABLE parent (id int PRIMARY KEY);
+        CREATE TABLE child (id int REFERENCES parent)",
+        "DROP TABLE parent CASCADE",
         "CREATE FUNCTION slow(n int) RETURNS int LANGUAGE plpgsql AS 'BEGIN PERFORM pg_sleep(0.01); RETURN n; END'",
     ] {
         client.batch_execute(sql).await.unwrap();
@@ -152,13 +156,25 @@ async fn a_job_outlives_its_client() {
     let checks =
         "SELECT FROM pg_constraint WHERE conname IN ('plain_n_check', 'parts_n_check') AND conislocal";
     assert_eq!(client.query(checks, &[]).await.unwrap().len(), 2);
+    assert_eq!(client.query("TABLE kept", &[]).await.unwrap().len(), 1);
 
-    let statement = "ALTER TABLE plain ADD CHECK (slow(slow(slow(n))) > 0)";
-    leave_job(&cluster, &client, statement).await;
+    let holder = connect(&cluster.url(0)).await.unwrap();
+    holder.batch_execute("BEGIN; LOCK TABLE child").await.unwrap();
+    let statements = ["UNDROP TABLE parent", "ALTER TABLE plain ADD CHECK (slow(slow(slow(n))) > 0)"];
+    leave_job(&cluster, &client, statements[0]).await;
+    let adds_key = "SELECT FROM meridian.jobs WHERE kind = 'undrop' AND state = 'running'";
+    let waits = || async { !client.query(adds_key, &[]).await.unwrap().is_empty() };
+    eventually("UNDROP turns to the foreign key", JOB_WITHIN, waits).await;
+    leave_job(&cluster, &client, statements[1]).await;
     cluster.signal(1, "TERM");
-    let is_over = || async { job_state(&client, statement).await.is_some_and(|state| state != "running") };
-    eventually("the job ends", JOB_WITHIN, is_over).await;
-    assert_eq!(job_state(&client, statement).await.as_deref(), Some("succeeded"));
+    eventually("the node stops", JOB_WITHIN, || std::future::ready(cluster.ended(1).is_some())).await;
+    holder.batch_execute("COMMIT").await.unwrap();
+    for statement in statements {
+        let state = || job_state(&client, statement);
+        eventually("the job ends", JOB_WITHIN, || async { state().await.as_deref() != Some("running") })
+            .await;
+        assert_eq!(state().await.as_deref(), Some("succeeded"), "{statement}");
+    }
 }
 
 /// SIGTERM: a transaction that is under way commits, an idle client is told, and leadership does not wait for leases to end.

@@ -205,7 +205,7 @@ impl Session {
             self.txn.release_lease().await;
             let outcome = self.client.run_ddl_online(self.ddl_services(), ddl, plan, sink).await?;
             // The change is committed, so a cancellation has come too late.
-            self.client.cancel.reset();
+            self.client.cancel.forget_cancellation();
             outcome
         };
         self.client.identity.note_made(ddl);
