@@ -5,7 +5,7 @@
 
 use std::sync::Arc;
 
-use meridian_datum::{DataType, Field, UserKind, UserType};
+use meridian_datum::{DataType, Field, SqlError, UserKind, UserType};
 
 use crate::ids::{ColumnId, ObjectId, SchemaId, TableId};
 use crate::notes::{Notes, Part};
@@ -59,6 +59,22 @@ pub(crate) fn by_oid(snapshot: &CatalogSnapshot, oid: u32) -> Option<DataType> {
     made(snapshot, oid, &mut DataType::clone)
 }
 
+/// The users' types whose values a value of `ty` can contain, at any depth. An array may stand for its elements.
+fn types_within(ty: &DataType) -> Vec<&DataType> {
+    let (mut open, mut seen, mut found) = (vec![ty], Vec::new(), Vec::new());
+    while let Some(ty) = open.pop() {
+        let Some(user) = ty.user_type().filter(|user| !seen.contains(&user.oid)) else { continue };
+        seen.push(user.oid);
+        found.push(ty);
+        match &user.kind {
+            UserKind::Composite(fields) => open.extend(fields.iter().map(|field| &field.ty)),
+            UserKind::Domain(base) => open.push(base),
+            _ => {}
+        }
+    }
+    found
+}
+
 impl CatalogSnapshot {
     /// The numbers and names of the fields of a row type or a composite type, in order. Other objects have none.
     pub fn row_columns(&self, id: ObjectId) -> Vec<(ColumnId, &str)> {
@@ -79,18 +95,29 @@ impl CatalogSnapshot {
 
     /// The relations whose rows a value of this type can contain, at any depth.
     pub fn relations_within(&self, ty: &DataType) -> Vec<ObjectId> {
-        let (mut open, mut seen, mut found) = (vec![ty], Vec::new(), Vec::new());
-        while let Some(ty) = open.pop() {
-            let Some(user) = ty.user_type().filter(|user| !seen.contains(&user.oid)) else { continue };
-            seen.push(user.oid);
-            found.extend(self.relation_of_type(ty));
-            match &user.kind {
-                UserKind::Composite(fields) => open.extend(fields.iter().map(|field| &field.ty)),
-                UserKind::Domain(base) => open.push(base),
-                _ => {}
+        types_within(ty).into_iter().filter_map(|ty| self.relation_of_type(ty)).collect()
+    }
+
+    /// Checks that values of `ty`, a type of `earlier`, can pass between plans of the two snapshots.
+    ///
+    /// # Errors
+    /// 0A000 if a field within the type was dropped or has another type.
+    pub fn check_fields_kept(&self, earlier: &CatalogSnapshot, ty: &DataType) -> Result<(), SqlError> {
+        let fields = |catalog: &CatalogSnapshot, user: &UserType| -> Vec<(ColumnId, DataType)> {
+            let UserKind::Composite(fields) = &user.kind else { return Vec::new() };
+            let ids = catalog.row_columns(ObjectId(user.oid)).into_iter().map(|(id, _)| id);
+            ids.zip(fields.iter().map(|field| field.ty.without_modifier())).collect()
+        };
+        for old in types_within(ty).into_iter().filter_map(DataType::user_type) {
+            let Some(DataType::User(new)) = self.user_type(old.oid) else { continue };
+            if !fields(self, &new).starts_with(&fields(earlier, old)) {
+                let what = format!("passing a row of type {} across a change of its fields", old.sql_name);
+                return Err(
+                    SqlError::unsupported(what).with_hint("Change the type in a statement of its own.")
+                );
             }
         }
-        found
+        Ok(())
     }
 
     /// The relation whose row type this is, or an array over it.

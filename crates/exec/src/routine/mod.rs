@@ -212,7 +212,13 @@ async fn run(stmt: &Statement, routine: &Arc<Routine>, args: Vec<Datum>) -> Resu
         stmt.note_call(&stmt.session.user(), routine.desc.head.id);
     }
     let mut host = Within::new(stmt, &routine.desc)?;
-    stack::grown(std::pin::pin!(call(&mut host, routine, args))).await
+    let rows = stack::grown(std::pin::pin!(call(&mut host, routine, args))).await?;
+    // The function has planned with the statement's schema changes, and its caller without them.
+    let catalog = &host.statement().catalog;
+    if !Arc::ptr_eq(catalog, &stmt.catalog) && rows.iter().flatten().any(|value| !value.is_null()) {
+        catalog.check_fields_kept(&stmt.catalog, &routine.result)?;
+    }
+    Ok(rows)
 }
 
 /// Runs a function or a procedure: its rows.

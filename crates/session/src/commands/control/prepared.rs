@@ -93,6 +93,7 @@ impl Session {
         }
         let mut params = Vec::with_capacity(args.len());
         let mut arguments = None;
+        let before = (calls == ArgumentCalls::Write).then(|| self.snapshot());
         if !args.is_empty() {
             let had_run = self.txn.attempt.has_run;
             let had_kv = self.txn.attempt.kv.is_some();
@@ -132,7 +133,10 @@ impl Session {
             }
         }
         // The arguments may have changed the schema.
-        if calls == ArgumentCalls::Write && !self.is_current(&plan) {
+        if let Some(before) = before.filter(|_| !self.is_current(&plan)) {
+            for (ty, _) in wanted.iter().zip(&params).filter(|(_, value)| !value.is_null()) {
+                self.snapshot().check_fields_kept(&before, ty)?;
+            }
             plan = match explain.zip(prepared.parsed.as_ref()) {
                 Some((explain, parsed)) => Arc::new(self.plan(&Arc::new(explain.of(parsed)?), &wanted)?),
                 None => self.current_plan(&prepared)?,
