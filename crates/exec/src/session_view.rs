@@ -139,6 +139,9 @@ pub trait SessionView: SessionInfo + Send + Sync {
     /// Brings the settings of a mark back.
     fn restore_settings(&self, mark: &crate::routine::SessionMark);
 
+    /// The settings that have changed since a mark, by their names in lower case, with their values at the mark.
+    fn replaced_settings(&self, mark: &crate::routine::SessionMark) -> BTreeMap<String, Option<String>>;
+
     /// The owner in whose place the statement runs, if that is not the session's role.
     fn owner(&self) -> Option<&Owner> {
         None

@@ -340,6 +340,13 @@ impl SessionView for View {
         self.settings.lock().restore(mark.downcast_ref().expect("the mark is one of settings"));
     }
 
+    fn replaced_settings(
+        &self,
+        mark: &meridian_exec::routine::SessionMark,
+    ) -> BTreeMap<String, Option<String>> {
+        self.settings.lock().replaced_since(mark.downcast_ref().expect("the mark is one of settings"))
+    }
+
     fn long_statements(&self) -> Option<&Handle> {
         self.shared.admission.threads(self.info.lock().account.role().priority())
     }

@@ -17,6 +17,7 @@ use super::stamping::Stamping;
 use super::sums::{guards_sum, view_sum};
 use crate::changes::Written;
 use crate::context::Statement;
+use crate::routine::SessionMark;
 
 /// Guards depend on these settings without reading them by name.
 const IMPLICIT_SETTINGS: [&str; 3] = ["search_path", "timezone", "datestyle"];
@@ -100,16 +101,14 @@ impl Author {
         self.privilege == privilege.0
     }
 
-    /// Records the present values of the settings that it lacks.
-    fn add_settings<'a>(&mut self, stmt: &Statement, names: impl Iterator<Item = &'a str>) {
-        for name in names {
-            if self.settings.contains_key(name) || self.unset.iter().any(|unset| unset == name) {
-                continue;
-            }
-            match stmt.session.setting(name) {
-                Some(value) => drop(self.settings.insert(name.to_owned(), value)),
-                None => self.unset.push(name.to_owned()),
-            }
+    /// Records the value of a setting, unless it has done so.
+    fn add_setting(&mut self, name: &str, value: impl FnOnce() -> Option<String>) {
+        if self.settings.contains_key(name) || self.unset.iter().any(|unset| unset == name) {
+            return;
+        }
+        match value() {
+            Some(value) => drop(self.settings.insert(name.to_owned(), value)),
+            None => self.unset.push(name.to_owned()),
         }
     }
 
@@ -293,7 +292,17 @@ pub(super) struct Authors {
     by_row: BTreeMap<(u32, Values), BTreeSet<u32>>,
     /// The names that `current_setting` was asked for.
     settings_read: BTreeSet<String>,
+    /// By position in `all`. An author that has only roles has none.
+    circumstances: BTreeMap<u32, Circumstances>,
     triggers_have_written: bool,
+}
+
+/// The settings under which an author has written, for those that the transaction reads only later.
+#[derive(Debug)]
+struct Circumstances {
+    first: SessionMark,
+    /// The settings that its statements have had different values of. It gets none of these.
+    varied: BTreeSet<String>,
 }
 
 /// The key that a row has in the transaction's snapshot, or else the one that it was inserted with.
@@ -332,7 +341,7 @@ impl Authors {
             Written::Deleted(rows) => (Privileges::DELETE, rows, rows),
         };
         let (authors, action) = self.of_statement(stmt, table, privilege)?;
-        let authors: Vec<u32> = authors.into_iter().map(|a| self.position(a)).collect();
+        let authors: Vec<u32> = authors.into_iter().map(|a| self.position_in(stmt, a)).collect();
         let mark = stmt.is_action.then(|| self.of_moment(stmt));
         for (old, new) in old.iter().zip(new) {
             let earlier = self.of_row(table, &identity(layout, old)?);
@@ -341,7 +350,7 @@ impl Authors {
                 .or_default()
                 .extend(earlier.iter().chain(&authors).chain(&mark));
         }
-        Ok(authors.first().copied().or_else(|| action.map(|author| self.position(author))))
+        Ok(authors.first().copied().or_else(|| action.map(|author| self.position_in(stmt, author))))
     }
 
     /// The position of an author that has only the statement's roles. In a row's list, it marks an [`ACTION`].
@@ -365,7 +374,7 @@ impl Authors {
             TriggerEvent::Delete | TriggerEvent::Truncate => Privileges::DELETE,
         };
         let (authors, action) = self.of_statement(stmt, table, privilege)?;
-        Ok(authors.into_iter().next().or(action).map(|author| self.position(author)))
+        Ok(authors.into_iter().next().or(action).map(|author| self.position_in(stmt, author)))
     }
 
     pub(super) fn of_row(&self, table: &TableDesc, identity: &Values) -> Vec<u32> {
@@ -405,10 +414,21 @@ impl Authors {
     pub(super) fn note_setting(&mut self, stmt: &Statement, name: &str) {
         let name = name.to_ascii_lowercase();
         // AFTER triggers read their settings when the author is noted already.
-        for author in self.all.iter_mut().filter(|author| !author.settings.is_empty()) {
-            author.add_settings(stmt, std::iter::once(name.as_str()));
+        for (at, then) in self.circumstances.iter().filter(|(_, then)| !then.varied.contains(&name)) {
+            let replaced = || stmt.session.replaced_settings(&then.first).remove(&name);
+            self.all[*at as usize]
+                .add_setting(&name, || replaced().unwrap_or_else(|| stmt.session.setting(&name)));
         }
         self.settings_read.insert(name);
+    }
+
+    /// The position of an author that writes under the statement's present settings.
+    fn position_in(&mut self, stmt: &Statement, author: Author) -> u32 {
+        let at = self.position(author);
+        let present = || Circumstances { first: stmt.session.mark_settings(), varied: BTreeSet::new() };
+        let then = self.circumstances.entry(at).or_insert_with(present);
+        then.varied.extend(stmt.session.replaced_settings(&then.first).into_keys());
+        at
     }
 
     fn position(&mut self, author: Author) -> u32 {
@@ -452,10 +472,9 @@ impl Authors {
             author.views.iter().map(|view| view_sum(catalog, *view).unwrap_or_default()).collect();
         // A table without guards may get one before the write's turn.
         let named = settings_of_triggers(catalog, table);
-        author.add_settings(
-            stmt,
-            self.settings_read.iter().chain(&named).map(String::as_str).chain(IMPLICIT_SETTINGS),
-        );
+        for name in self.settings_read.iter().chain(&named).map(String::as_str).chain(IMPLICIT_SETTINGS) {
+            author.add_setting(name, || session.setting(name));
+        }
         let of_access = |access: &&Access| Author {
             view_owner: access.owner.as_deref().map(|owner| Role::named(catalog, owner, true)),
             reads: access.select.is_some(),

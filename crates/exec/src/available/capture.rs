@@ -107,7 +107,10 @@ async fn compare(
             let (stamps, next_column) = (table.columns[layout.ordinal].id.0, known.unwrap_or_default());
             legends.push(if is_plain { Vec::new() } else { describe_columns(table, &rows, &mut room)? });
             let generated = table.columns.iter().filter(|c| c.generated && form == WriteForm::Guarded);
+            let keys = table.foreign_keys.iter().filter(|_| form == WriteForm::Guarded);
+            let acting = keys.filter(|key| key.on_delete.writes() || key.on_update.writes());
             write.tables.push(TableRecord {
+                acting: acting.flat_map(|key| &key.columns).map(|id| id.0).collect(),
                 generated: generated.map(|c| c.id.0).collect(),
                 types: types_sum(table, next_column),
                 id: table.id.0,

@@ -71,6 +71,9 @@ pub(super) struct TableRecord {
     /// The generated columns, whose values the rows leave to the turn. Only in a guarded write.
     #[prost(uint32, repeated, tag = "9")]
     pub(super) generated: Vec<u32>,
+    /// The columns of the foreign keys that had actions at the origin. Only in a guarded write.
+    #[prost(uint32, repeated, tag = "10")]
+    pub(super) acting: Vec<u32>,
 }
 
 /// Values by column id. Columns that a write leaves alone take no room, however large they are.

@@ -94,11 +94,13 @@ impl<'a> TableTurn<'a> {
         let (table, privilege) =
             (merger.table(), if row.deletes { Privileges::DELETE } else { Privileges::UPDATE });
         let mut guards = Vec::new();
-        let has_new_guards = self.has_new_guards(row, privilege)?;
+        // An update may have brought the row into the deletion's reach.
+        let judges_update = row.deletes && self.write.is_guarded;
+        let has_new_guards = self.has_new_guards(row, privilege)?
+            || judges_update && self.write.has_new_guards(stmt, table, row, Privileges::UPDATE)?;
         if has_changed || has_new_guards {
             guards = self.guards(row, privilege, Deed::Change)?;
-            // An update may have brought the row into the deletion's reach.
-            if row.deletes && self.write.is_guarded {
+            if judges_update {
                 guards.extend(self.guards(row, Privileges::UPDATE, Deed::Change)?);
             }
             // A plain write has no settings. Its origin has checked the policies that read no unseen change.
@@ -164,8 +166,8 @@ impl<'a> TableTurn<'a> {
     /// so it could delete another tenant's row, or bring it back to the author.
     fn check_action(&self, [seen, stamps]: [&RowStamps; 2]) -> Result<()> {
         let table = self.merger.table();
-        let acting = table.foreign_keys.iter().filter(|key| key.on_delete.writes() || key.on_update.writes());
-        let mut columns = acting.flat_map(|key| &key.columns).map(|id| table.ordinal(*id));
+        let acting = |at: &usize| self.written.acting.contains(&table.columns[*at].id.0);
+        let mut columns = (0..table.columns.len()).filter(acting);
         if table.notes.security.enabled && columns.any(|at| self.is_unseen(at, seen, stamps)) {
             let message = format!(
                 "a referential action of the write meets a row of table \"{}\" whose foreign key was set since",

@@ -1,6 +1,7 @@
 //! The session as an owner's code sees it.
 
 use std::borrow::Cow;
+use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::sync::Arc;
 
@@ -146,6 +147,10 @@ impl SessionView for AsOwner {
 
     fn restore_settings(&self, mark: &super::SessionMark) {
         self.session.restore_settings(mark);
+    }
+
+    fn replaced_settings(&self, mark: &super::SessionMark) -> BTreeMap<String, Option<String>> {
+        self.session.replaced_settings(mark)
     }
 
     fn mark_advisory_locks(&self) -> u64 {

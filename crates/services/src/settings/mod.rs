@@ -526,6 +526,20 @@ impl Settings {
         self.recompute();
     }
 
+    /// The settings that have changed since a mark, by their names in lower case, with their values at the mark.
+    pub(crate) fn replaced_since(&self, mark: &SettingsMark) -> BTreeMap<String, Option<String>> {
+        let layers = [(&self.local, &mark.local), (&self.session, &mark.session)];
+        let changed = layers.into_iter().filter(|(now, then)| !Arc::ptr_eq(now, then));
+        let replaced = |name: &String| {
+            let then =
+                [&mark.local, &mark.session, &self.defaults].into_iter().find_map(|layer| layer.get(name));
+            let shown =
+                || then.map(|value| &**value).or_else(|| Some(self.find(name)?.default)).map(str::to_owned);
+            (then != self.lookup(name)).then(|| (name.to_ascii_lowercase(), shown()))
+        };
+        changed.flat_map(|(now, then)| now.keys().chain(then.keys())).filter_map(replaced).collect()
+    }
+
     /// A transaction ends: `SET LOCAL` is forgotten.
     #[inline]
     pub fn end_transaction(&mut self) {

@@ -1,6 +1,7 @@
 //! The session of a task, which has none. The gateway evaluates every expression that would ask for one.
 
 use std::borrow::Cow;
+use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::sync::Arc;
 
@@ -125,6 +126,10 @@ impl SessionView for Detached {
     }
 
     fn restore_settings(&self, _: &SessionMark) {
+        absent()
+    }
+
+    fn replaced_settings(&self, _: &SessionMark) -> BTreeMap<String, Option<String>> {
         absent()
     }
 
