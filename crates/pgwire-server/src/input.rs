@@ -26,12 +26,14 @@ pub(crate) struct Input<R> {
     reader: R,
     buffer: BytesMut,
     frames: Frames,
+    /// When the patience with a client that has left is over. The rest of its pipeline gets no more.
+    overdue_at: Option<Instant>,
 }
 
 impl<R: AsyncRead + Unpin> Input<R> {
     /// `buffer` has what came with the start-up packet.
     pub(crate) fn new(reader: R, buffer: BytesMut) -> Self {
-        Input { reader, buffer, frames: Frames::new() }
+        Input { reader, buffer, frames: Frames::new(), overdue_at: None }
     }
 
     /// Says in which encoding the client writes from now on.
@@ -69,7 +71,7 @@ impl<R: AsyncRead + Unpin> Input<R> {
         while self.buffer.len() < READ_AHEAD {
             if !self.more().await {
                 on_close();
-                return tokio::time::sleep_until(begun + patience).await;
+                return tokio::time::sleep_until(*self.overdue_at.get_or_insert(begun + patience)).await;
             }
         }
         std::future::pending().await
@@ -106,6 +108,14 @@ pub(crate) async fn hang_up(reader: &mut (impl AsyncRead + Unpin), writer: &mut 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn the_requests_of_a_departed_client_share_one_patience() {
+        let mut input = Input::new(tokio::io::empty(), BytesMut::new());
+        let (patience, request) = (Duration::from_secs(10), Duration::from_secs(6));
+        assert!(tokio::time::timeout(request, input.lost(patience, || ())).await.is_err());
+        assert!(tokio::time::timeout(request, input.lost(patience, || ())).await.is_ok());
+    }
 
     #[tokio::test(start_paused = true)]
     async fn a_client_is_silent_only_after_its_last_bytes() {
