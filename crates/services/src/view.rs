@@ -333,11 +333,12 @@ impl SessionView for View {
     }
 
     fn mark_settings(&self) -> meridian_exec::routine::SessionMark {
-        Box::new(self.settings.lock().mark())
+        Box::new(self.settings.lock().moment())
     }
 
     fn restore_settings(&self, mark: &meridian_exec::routine::SessionMark) {
-        self.settings.lock().restore(mark.downcast_ref().expect("the mark is one of settings"));
+        let moment: &crate::settings::Moment = mark.downcast_ref().expect("the mark is one of settings");
+        self.settings.lock().restore(&moment.mark);
     }
 
     fn replaced_settings(

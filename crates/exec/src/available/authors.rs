@@ -25,6 +25,9 @@ const IMPLICIT_SETTINGS: [&str; 3] = ["search_path", "timezone", "datestyle"];
 /// An author with this in the place of a privilege marks the rows that the action of a foreign key has changed.
 const ACTION: Privileges = Privileges(0);
 
+/// A new author is compared with the settings of so many equal ones. A trigger may set another value for each row.
+const ALIKE_COMPARED: usize = 8;
+
 /// A role by its id, which a rename keeps. A name that has no role stands for itself.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Message)]
 pub(super) struct Role {
@@ -292,17 +295,9 @@ pub(super) struct Authors {
     by_row: BTreeMap<(u32, Values), BTreeSet<u32>>,
     /// The names that `current_setting` was asked for.
     settings_read: BTreeSet<String>,
-    /// By position in `all`. An author that has only roles has none.
-    circumstances: BTreeMap<u32, Circumstances>,
+    /// All settings of each author that has any, by its position. The transaction may read one of them only later.
+    circumstances: BTreeMap<u32, SessionMark>,
     triggers_have_written: bool,
-}
-
-/// The settings under which an author has written, for those that the transaction reads only later.
-#[derive(Debug)]
-struct Circumstances {
-    first: SessionMark,
-    /// The settings that its statements have had different values of. It gets none of these.
-    varied: BTreeSet<String>,
 }
 
 /// The key that a row has in the transaction's snapshot, or else the one that it was inserted with.
@@ -341,7 +336,7 @@ impl Authors {
             Written::Deleted(rows) => (Privileges::DELETE, rows, rows),
         };
         let (authors, action) = self.of_statement(stmt, table, privilege)?;
-        let authors: Vec<u32> = authors.into_iter().map(|a| self.position_in(stmt, a)).collect();
+        let authors: Vec<u32> = authors.into_iter().map(|a| self.position(stmt, a)).collect();
         let mark = stmt.is_action.then(|| self.of_moment(stmt));
         for (old, new) in old.iter().zip(new) {
             let earlier = self.of_row(table, &identity(layout, old)?);
@@ -350,7 +345,7 @@ impl Authors {
                 .or_default()
                 .extend(earlier.iter().chain(&authors).chain(&mark));
         }
-        Ok(authors.first().copied().or_else(|| action.map(|author| self.position_in(stmt, author))))
+        Ok(authors.first().copied().or_else(|| action.map(|author| self.position(stmt, author))))
     }
 
     /// The position of an author that has only the statement's roles. In a row's list, it marks an [`ACTION`].
@@ -358,7 +353,11 @@ impl Authors {
         let (catalog, session) = (&*stmt.catalog, &stmt.session);
         let user = Role::named(catalog, &session.user(), session.is_unlisted());
         let login = Role::named(catalog, &session.session_user(), false);
-        self.position(Author { privilege: ACTION.0, user, login, ..Author::default() })
+        let author = Author { privilege: ACTION.0, user, login, ..Author::default() };
+        self.all.iter().rposition(|known| *known == author).unwrap_or_else(|| {
+            self.all.push(author);
+            self.all.len() - 1
+        }) as u32
     }
 
     /// The position of an author with the present settings of the statement. No row names it.
@@ -374,7 +373,7 @@ impl Authors {
             TriggerEvent::Delete | TriggerEvent::Truncate => Privileges::DELETE,
         };
         let (authors, action) = self.of_statement(stmt, table, privilege)?;
-        Ok(authors.into_iter().next().or(action).map(|author| self.position_in(stmt, author)))
+        Ok(authors.into_iter().next().or(action).map(|author| self.position(stmt, author)))
     }
 
     pub(super) fn of_row(&self, table: &TableDesc, identity: &Values) -> Vec<u32> {
@@ -414,29 +413,26 @@ impl Authors {
     pub(super) fn note_setting(&mut self, stmt: &Statement, name: &str) {
         let name = name.to_ascii_lowercase();
         // AFTER triggers read their settings when the author is noted already.
-        for (at, then) in self.circumstances.iter().filter(|(_, then)| !then.varied.contains(&name)) {
-            let replaced = || stmt.session.replaced_settings(&then.first).remove(&name);
+        for (at, then) in &self.circumstances {
+            let replaced = || stmt.session.replaced_settings(then).remove(&name);
             self.all[*at as usize]
                 .add_setting(&name, || replaced().unwrap_or_else(|| stmt.session.setting(&name)));
         }
         self.settings_read.insert(name);
     }
 
-    /// The position of an author that writes under the statement's present settings.
-    fn position_in(&mut self, stmt: &Statement, author: Author) -> u32 {
-        let at = self.position(author);
-        let present = || Circumstances { first: stmt.session.mark_settings(), varied: BTreeSet::new() };
-        let then = self.circumstances.entry(at).or_insert_with(present);
-        then.varied.extend(stmt.session.replaced_settings(&then.first).into_keys());
+    /// The position of an author that writes under the statement's present settings, also those that it does not record.
+    fn position(&mut self, stmt: &Statement, author: Author) -> u32 {
+        let alike = self.circumstances.iter().rev().filter(|(at, _)| self.all[**at as usize] == author);
+        let known =
+            alike.take(ALIKE_COMPARED).find(|(_, then)| stmt.session.replaced_settings(then).is_empty());
+        if let Some((at, _)) = known {
+            return *at;
+        }
+        let at = self.all.len() as u32;
+        self.all.push(author);
+        self.circumstances.insert(at, stmt.session.mark_settings());
         at
-    }
-
-    fn position(&mut self, author: Author) -> u32 {
-        let known = self.all.iter().rposition(|known| *known == author);
-        known.unwrap_or_else(|| {
-            self.all.push(author);
-            self.all.len() - 1
-        }) as u32
     }
 
     /// A statement has several authors if it reaches the table in several ways. The action of a foreign key has none, but

@@ -166,9 +166,12 @@ impl<'a> TableTurn<'a> {
     /// so it could delete another tenant's row, or bring it back to the author.
     fn check_action(&self, [seen, stamps]: [&RowStamps; 2]) -> Result<()> {
         let table = self.merger.table();
-        let acting = |at: &usize| self.written.acting.contains(&table.columns[*at].id.0);
-        let mut columns = (0..table.columns.len()).filter(acting);
-        if table.notes.security.enabled && columns.any(|at| self.is_unseen(at, seen, stamps)) {
+        // Nothing tells whether a column was set before it was dropped.
+        let may_be_set = |id: &u32| {
+            let ordinal = table.columns.iter().position(|column| column.id.0 == *id);
+            ordinal.is_none_or(|at| self.is_unseen(at, seen, stamps))
+        };
+        if table.notes.security.enabled && self.written.acting.iter().any(may_be_set) {
             let message = format!(
                 "a referential action of the write meets a row of table \"{}\" whose foreign key was set since",
                 table.name
@@ -249,6 +252,9 @@ impl<'a> TableTurn<'a> {
         let has_new_guards = self.has_new_guards(row, Privileges::INSERT)?;
         if has_new_guards {
             self.check_merged(&self.guards(row, Privileges::INSERT, Deed::Insertion)?, &new).await?;
+        }
+        if self.write.has_new_guards(self.stmt, self.merger.table(), row, Privileges::UPDATE)? {
+            self.check_merged(&self.guards(row, Privileges::UPDATE, Deed::Change)?, &new).await?;
         }
         let doubt = self.doubt(row, false, has_new_guards);
         self.note_fate(row, Privileges::INSERT, || Fate::new(None, Some(&new), doubt))?;

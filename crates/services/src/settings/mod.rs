@@ -83,6 +83,12 @@ pub struct SettingsMark {
     local: Arc<Layer>,
 }
 
+/// All values at one time. Going back to its mark keeps the custom settings that have been defined since.
+pub(crate) struct Moment {
+    pub(crate) mark: SettingsMark,
+    defaults: Arc<Layer>,
+}
+
 /// The settings that statements consult, decoded.
 #[derive(Clone, Debug)]
 pub struct Effective {
@@ -526,18 +532,23 @@ impl Settings {
         self.recompute();
     }
 
-    /// The settings that have changed since a mark, by their names in lower case, with their values at the mark.
-    pub(crate) fn replaced_since(&self, mark: &SettingsMark) -> BTreeMap<String, Option<String>> {
-        let layers = [(&self.local, &mark.local), (&self.session, &mark.session)];
-        let changed = layers.into_iter().filter(|(now, then)| !Arc::ptr_eq(now, then));
-        let replaced = |name: &String| {
-            let then =
-                [&mark.local, &mark.session, &self.defaults].into_iter().find_map(|layer| layer.get(name));
-            let shown =
-                || then.map(|value| &**value).or_else(|| Some(self.find(name)?.default)).map(str::to_owned);
-            (then != self.lookup(name)).then(|| (name.to_ascii_lowercase(), shown()))
+    /// The present values, for [`Self::replaced_since`].
+    pub(crate) fn moment(&self) -> Moment {
+        Moment { mark: self.mark(), defaults: self.defaults.clone() }
+    }
+
+    /// The settings that have changed since a moment, by their names in lower case, with their values at that moment.
+    pub(crate) fn replaced_since(&self, moment: &Moment) -> BTreeMap<String, Option<String>> {
+        let now = [&self.local, &self.session, &self.defaults];
+        let then = [&moment.mark.local, &moment.mark.session, &moment.defaults];
+        let value = |layers: [&Arc<Layer>; 3], name: &str| {
+            let set = layers.into_iter().find_map(|layer| layer.get(name)).map(|value| &**value);
+            set.or_else(|| Some(self.find(name)?.default)).map(str::to_owned)
         };
-        changed.flat_map(|(now, then)| now.keys().chain(then.keys())).filter_map(replaced).collect()
+        let changed = now.into_iter().zip(then).filter(|(now, then)| !Arc::ptr_eq(now, then));
+        let names = changed.flat_map(|(now, then)| now.keys().chain(then.keys()));
+        let replaced = names.filter(|name| value(now, name) != value(then, name));
+        replaced.map(|name| (name.to_ascii_lowercase(), value(then, name))).collect()
     }
 
     /// A transaction ends: `SET LOCAL` is forgotten.
