@@ -33,6 +33,8 @@ pub struct PlannedStatement {
     pub ctes: Vec<Plan>,
     /// What the plan depends on: it is good for as long as these mean the same.
     pub uses: Vec<ObjectId>,
+    /// Those of `uses` that the statement names only as types, as a function's result `SETOF t` does.
+    pub only_types: Vec<ObjectId>,
     /// What the role that runs it has to be allowed.
     pub needs: Needs,
     /// The statement reads only and locks nothing, so that it may run in a read-only transaction.
@@ -197,6 +199,7 @@ impl PlannedStatement {
             tag: CommandTag::Select,
             ctes: Vec::new(),
             uses: Vec::new(),
+            only_types: Vec::new(),
             needs: Needs::default(),
             is_read_only: true,
             writes_by_calls: false,

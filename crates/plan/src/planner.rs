@@ -414,6 +414,7 @@ fn query_statement(
         tag,
         ctes,
         uses: Vec::new(),
+        only_types: Vec::new(),
         needs: Needs::default(),
         is_read_only,
         single_operation,
@@ -466,7 +467,7 @@ fn finish(
     planned.param_types = params.finish()?;
     planned.needs = effects.take_needs().into();
     planned.notices = effects.take_notices();
-    planned.uses = effects.uses;
+    (planned.uses, planned.only_types) = (effects.uses, effects.only_types);
     if effects.has_commit_timestamps {
         // A read without a timestamp waits for every prepared commit, and a busy table always has one.
         planned.single_operation = false;
@@ -512,6 +513,7 @@ fn plain(plan: StatementPlan, tag: CommandTag) -> PlannedStatement {
         tag,
         ctes: Vec::new(),
         uses: Vec::new(),
+        only_types: Vec::new(),
         needs: Needs::default(),
         is_read_only: false,
         single_operation: false,
@@ -656,6 +658,7 @@ fn explain(
         },
         columns: Some(Arc::from([column])),
         uses: inner.uses.clone(),
+        only_types: inner.only_types.clone(),
         needs: inner.needs.clone(),
         is_read_only: !analyze || inner.is_read_only,
         writes_by_calls: inner.writes_by_calls,
@@ -705,6 +708,7 @@ fn declare(
     let planned = PlannedStatement {
         param_types: inner.param_types.clone(),
         uses: inner.uses.clone(),
+        only_types: inner.only_types.clone(),
         needs: inner.needs.clone(),
         is_read_only: inner.is_read_only,
         writes_by_calls: inner.writes_by_calls,

@@ -444,6 +444,7 @@ fn placeholder() -> PlannedStatement {
         tag: CommandTag::Plain(""),
         ctes: Vec::new(),
         uses: Vec::new(),
+        only_types: Vec::new(),
         needs: Default::default(),
         is_read_only: true,
         single_operation: false,

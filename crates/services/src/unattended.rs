@@ -112,6 +112,7 @@ pub fn write_placeholder() -> PlannedStatement {
         tag: Tag::Plain("LOCK TABLE"),
         ctes: Vec::new(),
         uses: Vec::new(),
+        only_types: Vec::new(),
         needs: Default::default(),
         is_read_only: false,
         single_operation: false,

@@ -252,6 +252,7 @@ impl CachedPlan {
             tag: CommandTag::Plain(""),
             ctes: Vec::new(),
             uses: Vec::new(),
+            only_types: Vec::new(),
             needs: Default::default(),
             is_read_only: true,
             single_operation: false,

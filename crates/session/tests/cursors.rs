@@ -88,6 +88,20 @@ async fn a_savepoint_keeps_the_cursors_that_it_has_found() {
 }
 
 #[tokio::test]
+async fn a_field_is_not_dropped_under_a_cursor() {
+    let (_world, mut s) = world().await;
+    let function = "create function pair() returns pair language plpgsql as 'begin return (1, 2); end'";
+    let declare = "declare c cursor for select (pair()).b";
+    last(&mut s, &["create type pair as (a int, b int)", function]).await;
+    let told =
+        last(&mut s, &["begin", declare, "alter type pair drop attribute a, add attribute z int"]).await;
+    assert!(told.contains("55006: cannot ALTER TYPE \"pair\""), "{told}");
+    let renamed = "alter type pair rename attribute a to z";
+    let told = last(&mut s, &["rollback", "begin", declare, renamed, "fetch c"]).await;
+    assert_eq!(told, "[b]\n2\nFETCH 1\n(T)\n");
+}
+
+#[tokio::test]
 async fn a_table_is_not_changed_under_a_cursor() {
     let (_world, mut s) = world().await;
     let declare = "declare c cursor for select * from t";

@@ -146,7 +146,7 @@ impl CatalogSnapshot {
     }
 
     /// These descriptors, and those that embed something made from one: a type, or an expression's memo.
-    pub(crate) fn with_dependents(&self, ids: impl IntoIterator<Item = u32>) -> BTreeSet<u32> {
+    pub fn with_dependents(&self, ids: impl IntoIterator<Item = u32>) -> BTreeSet<u32> {
         let mut found: BTreeSet<u32> = ids.into_iter().collect();
         let mut open: Vec<u32> = found.iter().copied().collect();
         while let Some(id) = open.pop() {

@@ -1,58 +1,126 @@
-//! Row variables follow their type when the running routine alters it, as a migration in a DO block does.
+//! Variables follow their row types when the running routine alters them, as a migration in a DO block does.
 
 use std::sync::Arc;
 
-use meridian_catalog::{CatalogSnapshot, ObjectId};
-use meridian_datum::Datum;
+use meridian_catalog::{CatalogSnapshot, ObjectId, Returns};
 use meridian_datum::cast::is_no_op;
+use meridian_datum::{ArrayValue, DataType, Datum, RecordValue, UserKind};
 use meridian_plan::VariableType;
 
 use super::steps::Run;
 use super::variables::{Fields, Held, RowValue, Slot};
 
 impl Run<'_, '_> {
-    /// The catalog to pass to [`Run::follow_row_types`] later; `None` if no variable has a row type.
+    /// The catalog to pass to [`Run::follow_row_types`] later; `None` if no variable can follow.
     pub(super) fn catalog_of_rows(&self) -> Option<Arc<CatalogSnapshot>> {
-        self.frame.has_row_variables().then(|| self.host.statement().catalog.clone())
+        let has_rows = |slot: &Slot<'_>| match &slot.ty {
+            VariableType::Row(_) => true,
+            VariableType::Value(ty) => holds_rows(ty),
+            VariableType::Record | VariableType::Cursor => false,
+        };
+        let slots = self.frame.slots_from(self.first_follower());
+        slots.iter().any(has_rows).then(|| self.host.statement().catalog.clone())
     }
 
-    /// Gives the row variables the fields that their types have now. No place in the frame may be held across this.
+    /// Gives the variables the fields that their types have now. No place in the frame may be held across this.
     pub(super) fn follow_row_types(&mut self, before: Option<Arc<CatalogSnapshot>>) {
         let Some(before) = before else { return };
         if self.host.statement().is_behind() {
             self.refresh();
         }
-        let catalog = &self.host.statement().catalog;
-        if !Arc::ptr_eq(&before, catalog) {
-            self.frame.change_declared(|slot| follow(slot, &before, catalog));
+        let (first, now) = (self.first_follower(), &self.host.statement().catalog);
+        if !Arc::ptr_eq(&before, now) {
+            let change = Change { before: &before, now };
+            self.frame.change_from(first, |slot| change.follow(slot));
         }
+    }
+
+    /// The first slot that follows. Parameters that may be returned keep the types that the caller expects.
+    fn first_follower(&self) -> usize {
+        let returns_rows = self.routine.is_some_and(|routine| {
+            routine.desc.returns == Returns::Trigger || routine.gives_rows() || holds_rows(&routine.result)
+        });
+        if returns_rows { self.frame.found_slot().unwrap_or(usize::MAX) } else { 0 }
     }
 }
 
-fn follow(slot: &mut Slot<'_>, before: &CatalogSnapshot, catalog: &CatalogSnapshot) {
-    let VariableType::Row(declared) = &slot.ty else { return };
-    let Some(ty) = declared.row_type().and_then(|ty| catalog.user_type(ty.oid())) else { return };
-    let (fields, id) = (Fields::of_type(&ty), ObjectId(ty.oid()));
-    if fields == *declared {
-        return;
+/// `true` for a composite type, and for arrays and domains over one.
+fn holds_rows(ty: &DataType) -> bool {
+    ty.user_type().is_some()
+        && ty.base().user_type().is_some_and(|user| matches!(user.kind, UserKind::Composite(_)))
+}
+
+/// The catalogs around a schema change.
+struct Change<'a> {
+    before: &'a CatalogSnapshot,
+    now: &'a CatalogSnapshot,
+}
+
+impl Change<'_> {
+    /// A value of a field's former type keeps its variable's value as it is, until the whole variable is assigned.
+    fn follow(&self, slot: &mut Slot<'_>) {
+        match (&mut slot.ty, &mut slot.held) {
+            (VariableType::Row(declared), held) => {
+                let Some(ty) = declared.row_type().and_then(|ty| self.now.user_type(ty.oid())) else {
+                    return;
+                };
+                *declared = Fields::of_type(&ty);
+                if let Held::Row(Some(row)) = held
+                    && let Some(values) = self.row(&row.values, &row.fields, &ty)
+                {
+                    *row = RowValue { fields: declared.clone(), values };
+                }
+            }
+            (VariableType::Value(declared), Held::Value(held)) if holds_rows(declared) => {
+                let Some(ty) = declared.user_type().and_then(|user| self.now.user_type(user.oid)) else {
+                    return;
+                };
+                let ty = if matches!(declared, DataType::Array(_)) { DataType::array(ty) } else { ty };
+                if let Some(value) = self.value(held, declared, &ty) {
+                    (*declared, *held) = (ty, value);
+                }
+            }
+            _ => {}
+        }
     }
-    if let Held::Row(Some(row)) = &mut slot.held {
-        let (old, new) = (before.row_columns(id), catalog.row_columns(id));
+
+    /// The value in the present form of its type; `None` if it would need a conversion.
+    fn value(&self, value: &Datum, from: &DataType, to: &DataType) -> Option<Datum> {
+        if value.is_null() || !holds_rows(from) || from.oid() != to.oid() {
+            return (value.is_null() || is_no_op(from, to)).then(|| value.clone());
+        }
+        let (from, to) = (from.base(), to.base());
+        match value {
+            Datum::Array(array) => {
+                let (from, to) = (from.element()?, to.element()?);
+                let elements = array.elements().iter().map(|element| self.value(element, &from, &to));
+                let elements = elements.collect::<Option<_>>()?;
+                Some(Datum::Array(Arc::new(ArrayValue::with_dimensions(
+                    to,
+                    array.dimensions().to_vec(),
+                    elements,
+                ))))
+            }
+            Datum::Record(row) => {
+                let values = self.row(row, &Fields::of_type(&from), &to)?;
+                Some(Datum::Record(RecordValue::of_type(values, to)))
+            }
+            _ => None,
+        }
+    }
+
+    /// The values of a row with these fields, in the order of the composite type `to`.
+    fn row(&self, values: &[Datum], fields: &Fields, to: &DataType) -> Option<Vec<Datum>> {
+        let id = ObjectId(to.oid());
+        let (old, new) = (self.before.row_columns(id), self.now.row_columns(id));
         let value = |at: usize| {
             let (column, name) = *new.get(at)?;
             let name = old.iter().find(|(own, _)| *own == column).map_or(name, |(_, name)| *name);
-            match row.fields.iter().zip(&row.values).find(|((own, _), _)| **own == *name) {
-                Some(((_, from), value)) if !value.is_null() => {
-                    is_no_op(from, &fields[at].1).then(|| value.clone())
-                }
-                _ => Some(Datum::Null),
+            match fields.iter().zip(values).find(|((own, _), _)| **own == *name) {
+                Some(((_, from), value)) => self.value(value, from, &to.fields()[at].ty),
+                None => Some(Datum::Null),
             }
         };
-        // A value of a field's former type keeps the row as it is, until the whole variable is assigned.
-        let values: Option<Vec<Datum>> = (0..fields.len()).map(value).collect();
-        if let Some(values) = values {
-            *row = RowValue { fields: fields.clone(), values };
-        }
+        (0..to.fields().len()).map(value).collect()
     }
-    slot.ty = VariableType::Row(fields);
 }

@@ -36,11 +36,14 @@ impl<'b> Run<'_, 'b> {
             }
             self.frame.declare(Slot::value(&p.name, ty, value));
         }
-        if rows.is_empty() {
-            return;
+        if !rows.is_empty() {
+            rows.into_iter().for_each(|(p, value)| self.declare_record(p, value));
+            self.output_slots.iter_mut().for_each(|slot| *slot = self.frame.parameter(*slot));
         }
-        rows.into_iter().for_each(|(p, value)| self.declare_record(p, value));
-        self.output_slots.iter_mut().for_each(|slot| *slot = self.frame.parameter(*slot));
+        // The caller has computed the arguments without the schema changes of its other functions.
+        if self.host.statement().is_behind() {
+            self.follow_row_types(self.catalog_of_rows());
+        }
     }
 
     /// Gives a parameter of a row type a second slot, whose fields can be named.

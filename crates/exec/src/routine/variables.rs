@@ -306,14 +306,13 @@ impl<'b> Frame<'b> {
         self.declare(Slot::value("found", DataType::Bool, Datum::Bool(false)));
     }
 
-    /// `true` if the body has declared a variable of a row type.
-    pub(super) fn has_row_variables(&self) -> bool {
-        self.slots.iter().skip(self.found.unwrap_or(0)).any(|slot| matches!(slot.ty, VariableType::Row(_)))
+    pub(super) fn slots_from(&self, first: usize) -> &[Slot<'b>] {
+        self.slots.get(first..).unwrap_or_default()
     }
 
-    /// Changes the variables that the body has declared. The parameters keep the types that the caller expects.
-    pub(super) fn change_declared(&mut self, change: impl FnMut(&mut Slot<'b>)) {
-        self.slots.iter_mut().skip(self.found.unwrap_or(0)).for_each(change);
+    /// Changes the variables from a slot on, also their types.
+    pub(super) fn change_from(&mut self, first: usize, change: impl FnMut(&mut Slot<'b>)) {
+        self.slots.iter_mut().skip(first).for_each(change);
         self.layout = None;
     }
 

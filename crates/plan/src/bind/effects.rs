@@ -12,6 +12,8 @@ use crate::planned::Notice;
 pub(crate) struct Effects {
     /// The objects that the plan depends on. A change to one of them invalidates the plan.
     pub(crate) uses: Vec<ObjectId>,
+    /// Those of `uses` that the statement names only as types.
+    pub(crate) only_types: Vec<ObjectId>,
     /// The tables, views and columns that are read or written.
     pub(super) accesses: Accesses,
     /// The tables whose commit timestamp columns are named, also by views and policies.
@@ -65,8 +67,24 @@ impl Effects {
     }
 
     pub(super) fn note_use(&mut self, object: ObjectId) {
+        self.only_types.retain(|id| *id != object);
         if !self.uses.contains(&object) {
             self.uses.push(object);
+        }
+    }
+
+    /// Records a dependency on a type. For a row type, it needs no row of the relation.
+    pub(super) fn note_type(&mut self, ty: ObjectId) {
+        if !self.uses.contains(&ty) {
+            self.uses.push(ty);
+            self.only_types.push(ty);
+        }
+    }
+
+    /// Records the dependencies of SQL that became part of this statement.
+    pub(super) fn note_uses_of(&mut self, inner: &Effects) {
+        for id in &inner.uses {
+            if inner.only_types.contains(id) { self.note_type(*id) } else { self.note_use(*id) }
         }
     }
 
@@ -81,13 +99,13 @@ impl Effects {
         for ty in
             table.columns.iter().filter(|c| !c.ty.is_commit_timestamp()).filter_map(|c| c.ty.user_type())
         {
-            self.note_use(ObjectId(ty.oid));
+            self.note_type(ObjectId(ty.oid));
         }
     }
 
     /// Adds the effects of SQL that became part of this statement: a view or a policy.
     pub(super) fn absorb(&mut self, inner: Effects) {
-        inner.uses.into_iter().for_each(|id| self.note_use(id));
+        self.note_uses_of(&inner);
         self.accesses.absorb(inner.accesses);
         self.needs.extend(inner.needs);
         self.commit_timestamps_read.extend(inner.commit_timestamps_read);

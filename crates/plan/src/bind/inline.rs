@@ -238,7 +238,7 @@ impl Binder<'_> {
             self.draft.collations.depends_on_mark.set(true);
         }
         let effects = inner.finish().effects;
-        effects.uses.into_iter().for_each(|id| self.effects.note_use(id));
+        self.effects.note_uses_of(&effects);
         self.effects.needs.extend(effects.needs);
         Some(body)
     }

@@ -305,7 +305,7 @@ pub(crate) struct Byproducts {
 
 impl Byproducts {
     fn new(resolver: Resolver<'_>, mut effects: Effects, params: Params, draft: PlanDraft) -> Self {
-        resolver.types_used.into_inner().into_iter().for_each(|id| effects.note_use(id));
+        resolver.types_used.into_inner().into_iter().for_each(|id| effects.note_type(id));
         Byproducts { effects, params, ctes: draft.ctes }
     }
 }

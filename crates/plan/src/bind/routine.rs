@@ -197,7 +197,7 @@ impl Binder<'_> {
         self.effects.calls_volatile |= desc.volatility == RoutineVolatility::Volatile;
         let row = match desc.returns {
             Returns::RowOf(id) => {
-                self.effects.note_use(id);
+                self.effects.note_type(id);
                 Some(
                     self.ctx
                         .snapshot

@@ -53,6 +53,7 @@ impl Binder<'_> {
             let shared = snapshot.derived.get_or_make((table.id.0, 0), || self.shared_routing(table))?;
             if let Some(SharedRouting { routing, uses }) = &*shared {
                 self.effects.uses.retain(|id| !uses.contains(id));
+                self.effects.only_types.retain(|id| !uses.contains(id));
                 self.effects.uses.extend(uses);
                 return Ok(routing.clone());
             }

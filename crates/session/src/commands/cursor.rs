@@ -9,9 +9,8 @@
 
 use std::sync::Arc;
 
-use meridian_catalog::{CatalogSnapshot, TableRef};
+use meridian_catalog::CatalogSnapshot;
 use meridian_datum::{Datum, SqlError, SqlState};
-use meridian_plan::ddl::{AlterAction, Ddl};
 use meridian_plan::session::{CursorOptions, FetchDirection};
 use meridian_plan::{PlannedStatement, StatementPlan};
 use meridian_services::activity::CursorInfo;
@@ -38,34 +37,6 @@ fn plan_of_cursor(query: &PlannedStatement) -> Arc<CachedPlan> {
 /// `34000`
 fn unknown_cursor(name: &str) -> SqlError {
     SqlError::new(SqlState::INVALID_CURSOR_NAME, format!("cursor \"{name}\" does not exist"))
-}
-
-/// The tables that a change must not find in use, and the words that say what it does. Names may change under a cursor.
-fn tables_to_itself(ddl: &Ddl) -> (&'static str, Vec<&TableRef>) {
-    match ddl {
-        Ddl::Several(changes) => {
-            let tables = changes.iter().flat_map(|change| tables_to_itself(change).1);
-            ("ALTER TABLE", tables.collect())
-        }
-        Ddl::Truncate { tables, .. } => ("TRUNCATE", tables.iter().collect()),
-        Ddl::Drop(dropped) => ("DROP TABLE", dropped.tables.iter().collect()),
-        Ddl::DropIndex { indexes } => ("DROP INDEX", indexes.iter().map(|(table, _)| table).collect()),
-        Ddl::CreateIndex { table, .. } => ("CREATE INDEX", vec![table]),
-        Ddl::AlterTable { table, actions } => {
-            let is_name = |action: &AlterAction| {
-                matches!(
-                    action,
-                    AlterAction::RenameTable { .. }
-                        | AlterAction::RenameColumn { .. }
-                        | AlterAction::RenameConstraint { .. }
-                        | AlterAction::SetSchema { .. }
-                )
-            };
-            let table = (!actions.iter().all(is_name)).then_some(table);
-            ("ALTER TABLE", table.into_iter().collect())
-        }
-        _ => ("", Vec::new()),
-    }
 }
 
 impl Session {
@@ -316,29 +287,6 @@ impl Session {
 }
 
 impl Client {
-    /// Refuses a schema change while a cursor or a running query of the transaction reads what it is about.
-    pub(crate) fn check_unused(
-        &self,
-        catalog: &Arc<CatalogSnapshot>,
-        txn: &Txn,
-        portals: &Portals,
-        ddl: &Ddl,
-    ) -> Result<(), SqlError> {
-        let (what, tables) = tables_to_itself(ddl);
-        let is_used = |table: &&TableRef| {
-            portals.any(|portal| portal.uses(table.id))
-                || txn.open().is_some_and(|t| t.calls.uses(table, catalog))
-        };
-        let Some(used) = tables.into_iter().find(is_used) else {
-            return Ok(());
-        };
-        let message = format!(
-            "cannot {what} \"{}\" because it is being used by active queries in this session",
-            used.name
-        );
-        Err(SqlError::new(SqlState::OBJECT_IN_USE, message))
-    }
-
     /// Shows the cursors in `pg_cursors`, and to routines, which must not take their names.
     pub(crate) fn note_cursors(&self, txn: &Txn, portals: &Portals) {
         let named = portals.all().filter(|(name, _)| !name.is_empty());

@@ -8,6 +8,7 @@ pub(crate) mod databases;
 pub(crate) mod ddl;
 pub(crate) mod event_triggers;
 pub(crate) mod extensions;
+pub(crate) mod in_use;
 pub(crate) mod large_objects;
 mod lost_order;
 mod reindex;

@@ -144,15 +144,15 @@ impl Portal {
         matches!(&self.state, PortalState::Running(running) if running.is_scrollable())
     }
 
-    /// `true` if the portal keeps `table` in use. A declared cursor does so until it is closed, even after its last
-    /// row.
-    pub(crate) fn uses(&self, table: TableId) -> bool {
+    /// The plan, if the portal keeps its objects in use. A declared cursor does so until it is closed, even after its
+    /// last row.
+    pub(crate) fn open_plan(&self) -> Option<&meridian_plan::PlannedStatement> {
         let is_open = match self.state {
             PortalState::Running(_) => true,
             PortalState::Done(_) | PortalState::Failed => self.prepared.from_sql,
             PortalState::New => false,
         };
-        is_open && !self.is_held_over() && self.plan.planned.uses.contains(&table.into())
+        (is_open && !self.is_held_over()).then_some(&*self.plan.planned)
     }
 
     /// Makes all later fetches fail.

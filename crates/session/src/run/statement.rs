@@ -227,7 +227,7 @@ impl Session {
             }
             (StatementPlan::Ddl(ddl), None) => {
                 self.preserve_cursors(&plan.planned).await?;
-                self.client.check_unused(&self.snapshot(), &self.txn, &self.portals, ddl)?;
+                crate::commands::in_use::check_unused(&self.snapshot(), &self.txn, &self.portals, ddl)?;
                 self.txn.calls.params = params;
                 self.client.adopt_read_only(&mut self.txn);
                 match crate::commands::extensions::is_concerned(&self.snapshot(), ddl) {

@@ -6,7 +6,6 @@ use std::sync::{Arc, Weak};
 use std::task::Poll;
 
 use futures::future::BoxFuture;
-use meridian_catalog::{CatalogSnapshot, TableDesc};
 use meridian_datum::{Datum, SqlError, SqlState};
 use meridian_exec::routine::{Command, Outcome, Present, Request, grown};
 use meridian_exec::{Deferred, Statement};
@@ -48,12 +47,9 @@ impl Calls {
         self.is_in_utility || self.command.is_some()
     }
 
-    /// `true` if a query that waits for the current command uses the table, or routes rows to it.
-    pub(crate) fn uses(&self, table: &TableDesc, catalog: &CatalogSnapshot) -> bool {
-        let parent = |id: &_| Some(catalog.table(*id)?.partition.as_ref()?.parent);
-        self.command.iter().flat_map(|command| command.enclosing_plans()).any(|planned| {
-            std::iter::successors(Some(table.id), parent).any(|id| planned.uses.contains(&id.into()))
-        })
+    /// The plans of the queries that wait for the current command.
+    pub(crate) fn waiting_plans(&self) -> impl Iterator<Item = &PlannedStatement> {
+        self.command.iter().flat_map(|command| command.enclosing_plans())
     }
 }
 
