@@ -5,7 +5,7 @@ use std::sync::Arc;
 use meridian_catalog::{CatalogSnapshot, ObjectId, Returns};
 use meridian_datum::cast::is_no_op;
 use meridian_datum::{ArrayValue, DataType, Datum, RecordValue, UserKind};
-use meridian_plan::VariableType;
+use meridian_plan::{VariableType, same_value};
 
 use super::steps::Run;
 use super::variables::{Fields, Held, RowValue, Slot};
@@ -30,8 +30,7 @@ impl Run<'_, '_> {
         }
         let (first, now) = (self.first_follower(), &self.host.statement().catalog);
         if !Arc::ptr_eq(&before, now) {
-            let change = Change { before: &before, now };
-            self.frame.change_from(first, |slot| change.follow(slot));
+            self.frame.change_from(first, |slot| follow(slot, &before, now));
         }
     }
 
@@ -50,6 +49,56 @@ fn holds_rows(ty: &DataType) -> bool {
         && ty.base().user_type().is_some_and(|user| matches!(user.kind, UserKind::Composite(_)))
 }
 
+/// A variable's value from before its type changed. A rollback brings the dropped fields back from it.
+#[derive(Debug)]
+pub(super) struct Original {
+    catalog: Arc<CatalogSnapshot>,
+    ty: DataType,
+    value: Datum,
+    /// What the variable got in its place. If it holds something else, it has been assigned since.
+    followed: Datum,
+}
+
+/// Gives a variable the present form of its type. A value of a field's former type keeps the variable's value as it is,
+/// until the whole variable is assigned.
+fn follow(slot: &mut Slot<'_>, before: &Arc<CatalogSnapshot>, now: &CatalogSnapshot) {
+    let declared = match &slot.ty {
+        VariableType::Row(fields) => fields.row_type().cloned(),
+        VariableType::Value(ty) if holds_rows(ty) => Some(ty.clone()),
+        _ => None,
+    };
+    let Some(declared) = declared else { return };
+    let Some(ty) = declared.user_type().and_then(|user| now.user_type(user.oid)) else { return };
+    let ty = if matches!(declared, DataType::Array(_)) { DataType::array(ty) } else { ty };
+    if ty.base().is_identical(&declared.base()) {
+        return;
+    }
+    let (own, value) = match &slot.held {
+        Held::Row(Some(row)) => (row.fields.data_type(), row.clone().into_datum()),
+        Held::Value(value) => (declared, value.clone()),
+        Held::Row(None) | Held::Alias(_) => return,
+    };
+    let original = slot.original.take().filter(|original| same_value(&original.followed, &value));
+    let mut original = original.unwrap_or_else(|| {
+        Box::new(Original { catalog: before.clone(), ty: own, followed: value.clone(), value })
+    });
+    let followed = Change { before: &original.catalog, now }.value(&original.value, &original.ty, &ty);
+    match (&mut slot.ty, &followed) {
+        (VariableType::Row(fields), _) => {
+            *fields = Fields::of_type(&ty);
+            if let Some(Datum::Record(row)) = &followed {
+                slot.held = Held::Row(Some(RowValue { fields: fields.clone(), values: row.to_vec() }));
+            }
+        }
+        (_, Some(value)) => (slot.ty, slot.held) = (VariableType::Value(ty), Held::Value(value.clone())),
+        (_, None) => {}
+    }
+    if let Some(followed) = followed {
+        original.followed = followed;
+    }
+    slot.original = Some(original);
+}
+
 /// The catalogs around a schema change.
 struct Change<'a> {
     before: &'a CatalogSnapshot,
@@ -57,33 +106,6 @@ struct Change<'a> {
 }
 
 impl Change<'_> {
-    /// A value of a field's former type keeps its variable's value as it is, until the whole variable is assigned.
-    fn follow(&self, slot: &mut Slot<'_>) {
-        match (&mut slot.ty, &mut slot.held) {
-            (VariableType::Row(declared), held) => {
-                let Some(ty) = declared.row_type().and_then(|ty| self.now.user_type(ty.oid())) else {
-                    return;
-                };
-                *declared = Fields::of_type(&ty);
-                if let Held::Row(Some(row)) = held
-                    && let Some(values) = self.row(&row.values, &row.fields, &ty)
-                {
-                    *row = RowValue { fields: declared.clone(), values };
-                }
-            }
-            (VariableType::Value(declared), Held::Value(held)) if holds_rows(declared) => {
-                let Some(ty) = declared.user_type().and_then(|user| self.now.user_type(user.oid)) else {
-                    return;
-                };
-                let ty = if matches!(declared, DataType::Array(_)) { DataType::array(ty) } else { ty };
-                if let Some(value) = self.value(held, declared, &ty) {
-                    (*declared, *held) = (ty, value);
-                }
-            }
-            _ => {}
-        }
-    }
-
     /// The value in the present form of its type; `None` if it would need a conversion.
     fn value(&self, value: &Datum, from: &DataType, to: &DataType) -> Option<Datum> {
         if value.is_null() || !holds_rows(from) || from.oid() != to.oid() {
@@ -114,9 +136,9 @@ impl Change<'_> {
         let id = ObjectId(to.oid());
         let (old, new) = (self.before.row_columns(id), self.now.row_columns(id));
         let value = |at: usize| {
-            let (column, name) = *new.get(at)?;
-            let name = old.iter().find(|(own, _)| *own == column).map_or(name, |(_, name)| *name);
-            match fields.iter().zip(values).find(|((own, _), _)| **own == *name) {
+            let (column, _) = *new.get(at)?;
+            let name = old.iter().find(|(own, _)| *own == column).map(|(_, name)| *name);
+            match fields.iter().zip(values).find(|((own, _), _)| Some(&**own) == name) {
                 Some(((_, from), value)) => self.value(value, from, &to.fields()[at].ty),
                 None => Some(Datum::Null),
             }

@@ -544,8 +544,10 @@ impl<'h, 'b> Run<'h, 'b> {
                         Box::pin(self.complete_rows(feed, usize::MAX)).await?;
                     }
                 }
+                let catalog = self.catalog_of_rows();
                 self.host.end(*commits, *chain).await?;
                 self.is_stale = true;
+                self.follow_row_types(catalog);
             }
             _ => return Err(SqlError::internal("a frequent step was taken for a rare one")),
         }

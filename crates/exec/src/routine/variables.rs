@@ -9,6 +9,7 @@ pub(super) use meridian_plan::routine::Fields;
 use meridian_plan::routine::syntax::{Declaration, Target};
 use meridian_plan::routine::{RecordVariable, Variable, VariableRow, Variables, labelled_row, unassigned};
 
+use super::altered::Original;
 use crate::eval::Columns;
 
 /// A row that a variable holds.
@@ -63,6 +64,7 @@ pub(super) struct Slot<'b> {
     pub(super) cursor: Option<&'b Declaration>,
     /// The collation that its declaration gives a value.
     pub(super) collation: Option<u32>,
+    pub(super) original: Option<Box<Original>>,
 }
 
 /// Variables that were declared together.
@@ -170,6 +172,7 @@ impl<'b> Slot<'b> {
             is_absent: false,
             cursor: None,
             collation: None,
+            original: None,
         }
     }
 
@@ -193,6 +196,7 @@ impl<'b> Slot<'b> {
             not_null: false,
             cursor: None,
             collation: None,
+            original: None,
         }
     }
 
