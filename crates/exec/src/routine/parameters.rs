@@ -5,6 +5,7 @@ use meridian_datum::{DataType, Datum};
 use meridian_plan::VariableType;
 use meridian_plan::routine::Variables;
 
+use super::altered::{Cause, holds_rows};
 use super::steps::Run;
 use super::variables::{Fields, RowValue, Slot};
 
@@ -34,7 +35,7 @@ impl<'b> Run<'_, 'b> {
             if p.mode.is_output() {
                 self.output_slots.push(at);
             }
-            self.frame.declare(Slot::value(&p.name, ty, value));
+            self.declare_parameter(Slot::value(&p.name, ty, value));
         }
         if !rows.is_empty() {
             rows.into_iter().for_each(|(p, value)| self.declare_record(p, value));
@@ -42,7 +43,16 @@ impl<'b> Run<'_, 'b> {
         }
         // The caller has computed the arguments without the schema changes of its other functions.
         if self.host.statement().is_behind() {
-            self.follow_row_types(self.catalog_of_rows());
+            self.follow_row_types(Cause::Statement);
+        }
+    }
+
+    /// A parameter that may be returned keeps the type that the caller expects.
+    fn declare_parameter(&mut self, slot: Slot<'b>) {
+        if self.routine.is_some_and(|routine| routine.gives_rows() || holds_rows(&routine.result)) {
+            self.frame.declare(slot);
+        } else {
+            self.declare_following(slot);
         }
     }
 
@@ -53,7 +63,7 @@ impl<'b> Run<'_, 'b> {
         } else {
             VariableType::Record
         };
-        self.frame.declare(Slot::new(&p.name, ty));
+        self.declare_parameter(Slot::new(&p.name, ty));
         let slot = self.frame.find(&p.name).expect("just declared");
         if let Datum::Record(values) = value {
             let row = match self.frame.row_at(slot) {

@@ -12,6 +12,7 @@ use meridian_plan::routine::syntax::{
 use meridian_plan::routine::{Routine, condition_matches};
 use smallvec::SmallVec;
 
+use super::altered::Cause;
 use super::assign::Assigned;
 use super::feed::{Feed, Rest};
 use super::meter::Meter;
@@ -317,9 +318,8 @@ impl<'h, 'b> Run<'h, 'b> {
         self.is_error_placed = false;
         // Its cursor was opened after the mark.
         self.open_query = None;
-        let catalog = self.catalog_of_rows();
         self.host.undo().await?;
-        self.follow_row_types(catalog);
+        self.follow_row_types(Cause::Rollback);
         self.is_stale = true;
         self.frame.enter("");
         for (name, value) in [("sqlstate", error.state.code()), ("sqlerrm", &*error.message)] {
@@ -347,7 +347,7 @@ impl<'h, 'b> Run<'h, 'b> {
                     },
                 };
                 let collation = collation.as_ref().map(|name| self.collation(name)).transpose()?.or(of_type);
-                self.frame.declare(Slot { collation, ..Slot::new(&d.name, ty) });
+                self.declare_following(Slot { collation, ..Slot::new(&d.name, ty) });
                 if let Some(first) = first {
                     let slot = self.frame.find(&d.name).expect("just declared");
                     self.put(Place { slot, field: None }, first).await?;
@@ -544,10 +544,9 @@ impl<'h, 'b> Run<'h, 'b> {
                         Box::pin(self.complete_rows(feed, usize::MAX)).await?;
                     }
                 }
-                let catalog = self.catalog_of_rows();
                 self.host.end(*commits, *chain).await?;
                 self.is_stale = true;
-                self.follow_row_types(catalog);
+                self.follow_row_types(if *commits { Cause::Statement } else { Cause::Rollback });
             }
             _ => return Err(SqlError::internal("a frequent step was taken for a rare one")),
         }
@@ -569,9 +568,8 @@ impl<'h, 'b> Run<'h, 'b> {
         {
             self.check_outputs(sql)?;
         }
-        let catalog = self.catalog_of_rows();
         let rows = self.source(source, wanted).await?;
-        self.follow_row_types(catalog);
+        self.follow_row_types(Cause::Statement);
         self.row_count = rows.affected.max(rows.rows.len() as u64);
         let sets_found = !is_dynamic && (is_perform || !rows.are_of_utility());
         let Some(into) = into else {

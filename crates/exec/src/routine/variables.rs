@@ -9,7 +9,7 @@ pub(super) use meridian_plan::routine::Fields;
 use meridian_plan::routine::syntax::{Declaration, Target};
 use meridian_plan::routine::{RecordVariable, Variable, VariableRow, Variables, labelled_row, unassigned};
 
-use super::altered::Original;
+use super::altered::Follower;
 use crate::eval::Columns;
 
 /// A row that a variable holds.
@@ -64,7 +64,7 @@ pub(super) struct Slot<'b> {
     pub(super) cursor: Option<&'b Declaration>,
     /// The collation that its declaration gives a value.
     pub(super) collation: Option<u32>,
-    pub(super) original: Option<Box<Original>>,
+    pub(super) follower: Option<Follower>,
 }
 
 /// Variables that were declared together.
@@ -172,7 +172,7 @@ impl<'b> Slot<'b> {
             is_absent: false,
             cursor: None,
             collation: None,
-            original: None,
+            follower: None,
         }
     }
 
@@ -196,7 +196,7 @@ impl<'b> Slot<'b> {
             not_null: false,
             cursor: None,
             collation: None,
-            original: None,
+            follower: None,
         }
     }
 
@@ -310,13 +310,13 @@ impl<'b> Frame<'b> {
         self.declare(Slot::value("found", DataType::Bool, Datum::Bool(false)));
     }
 
-    pub(super) fn slots_from(&self, first: usize) -> &[Slot<'b>] {
-        self.slots.get(first..).unwrap_or_default()
+    pub(super) fn has(&self, is: impl FnMut(&Slot<'b>) -> bool) -> bool {
+        self.slots.iter().any(is)
     }
 
-    /// Changes the variables from a slot on, also their types.
-    pub(super) fn change_from(&mut self, first: usize, change: impl FnMut(&mut Slot<'b>)) {
-        self.slots.iter_mut().skip(first).for_each(change);
+    /// Changes the variables, also their types.
+    pub(super) fn change_all(&mut self, change: impl FnMut(&mut Slot<'b>)) {
+        self.slots.iter_mut().for_each(change);
         self.layout = None;
     }
 
