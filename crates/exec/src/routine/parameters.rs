@@ -5,7 +5,6 @@ use meridian_datum::{DataType, Datum};
 use meridian_plan::VariableType;
 use meridian_plan::routine::Variables;
 
-use super::altered::{Cause, holds_rows};
 use super::steps::Run;
 use super::variables::{Fields, RowValue, Slot};
 
@@ -35,25 +34,13 @@ impl<'b> Run<'_, 'b> {
             if p.mode.is_output() {
                 self.output_slots.push(at);
             }
-            self.declare_parameter(Slot::value(&p.name, ty, value));
+            self.frame.declare(Slot::value(&p.name, ty, value));
         }
-        if !rows.is_empty() {
-            rows.into_iter().for_each(|(p, value)| self.declare_record(p, value));
-            self.output_slots.iter_mut().for_each(|slot| *slot = self.frame.parameter(*slot));
+        if rows.is_empty() {
+            return;
         }
-        // The caller has computed the arguments without the schema changes of its other functions.
-        if self.host.statement().is_behind() {
-            self.follow_row_types(Cause::Statement);
-        }
-    }
-
-    /// A parameter that may be returned keeps the type that the caller expects.
-    fn declare_parameter(&mut self, slot: Slot<'b>) {
-        if self.routine.is_some_and(|routine| routine.gives_rows() || holds_rows(&routine.result)) {
-            self.frame.declare(slot);
-        } else {
-            self.declare_following(slot);
-        }
+        rows.into_iter().for_each(|(p, value)| self.declare_record(p, value));
+        self.output_slots.iter_mut().for_each(|slot| *slot = self.frame.parameter(*slot));
     }
 
     /// Gives a parameter of a row type a second slot, whose fields can be named.
@@ -63,7 +50,7 @@ impl<'b> Run<'_, 'b> {
         } else {
             VariableType::Record
         };
-        self.declare_parameter(Slot::new(&p.name, ty));
+        self.frame.declare(Slot::new(&p.name, ty));
         let slot = self.frame.find(&p.name).expect("just declared");
         if let Datum::Record(values) = value {
             let row = match self.frame.row_at(slot) {

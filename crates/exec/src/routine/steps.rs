@@ -12,7 +12,6 @@ use meridian_plan::routine::syntax::{
 use meridian_plan::routine::{Routine, condition_matches};
 use smallvec::SmallVec;
 
-use super::altered::Cause;
 use super::assign::Assigned;
 use super::feed::{Feed, Rest};
 use super::meter::Meter;
@@ -318,8 +317,9 @@ impl<'h, 'b> Run<'h, 'b> {
         self.is_error_placed = false;
         // Its cursor was opened after the mark.
         self.open_query = None;
+        let catalog = self.catalog_of_rows();
         self.host.undo().await?;
-        self.follow_row_types(Cause::Rollback);
+        self.follow_row_types(catalog);
         self.is_stale = true;
         self.frame.enter("");
         for (name, value) in [("sqlstate", error.state.code()), ("sqlerrm", &*error.message)] {
@@ -347,7 +347,7 @@ impl<'h, 'b> Run<'h, 'b> {
                     },
                 };
                 let collation = collation.as_ref().map(|name| self.collation(name)).transpose()?.or(of_type);
-                self.declare_following(Slot { collation, ..Slot::new(&d.name, ty) });
+                self.frame.declare(Slot { collation, ..Slot::new(&d.name, ty) });
                 if let Some(first) = first {
                     let slot = self.frame.find(&d.name).expect("just declared");
                     self.put(Place { slot, field: None }, first).await?;
@@ -546,7 +546,6 @@ impl<'h, 'b> Run<'h, 'b> {
                 }
                 self.host.end(*commits, *chain).await?;
                 self.is_stale = true;
-                self.follow_row_types(if *commits { Cause::Statement } else { Cause::Rollback });
             }
             _ => return Err(SqlError::internal("a frequent step was taken for a rare one")),
         }
@@ -568,8 +567,9 @@ impl<'h, 'b> Run<'h, 'b> {
         {
             self.check_outputs(sql)?;
         }
+        let catalog = self.catalog_of_rows();
         let rows = self.source(source, wanted).await?;
-        self.follow_row_types(Cause::Statement);
+        self.follow_row_types(catalog);
         self.row_count = rows.affected.max(rows.rows.len() as u64);
         let sets_found = !is_dynamic && (is_perform || !rows.are_of_utility());
         let Some(into) = into else {

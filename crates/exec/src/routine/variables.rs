@@ -9,7 +9,6 @@ pub(super) use meridian_plan::routine::Fields;
 use meridian_plan::routine::syntax::{Declaration, Target};
 use meridian_plan::routine::{RecordVariable, Variable, VariableRow, Variables, labelled_row, unassigned};
 
-use super::altered::Follower;
 use crate::eval::Columns;
 
 /// A row that a variable holds.
@@ -64,7 +63,6 @@ pub(super) struct Slot<'b> {
     pub(super) cursor: Option<&'b Declaration>,
     /// The collation that its declaration gives a value.
     pub(super) collation: Option<u32>,
-    pub(super) follower: Option<Follower>,
 }
 
 /// Variables that were declared together.
@@ -172,7 +170,6 @@ impl<'b> Slot<'b> {
             is_absent: false,
             cursor: None,
             collation: None,
-            follower: None,
         }
     }
 
@@ -196,7 +193,6 @@ impl<'b> Slot<'b> {
             not_null: false,
             cursor: None,
             collation: None,
-            follower: None,
         }
     }
 
@@ -310,13 +306,14 @@ impl<'b> Frame<'b> {
         self.declare(Slot::value("found", DataType::Bool, Datum::Bool(false)));
     }
 
-    pub(super) fn has(&self, is: impl FnMut(&Slot<'b>) -> bool) -> bool {
-        self.slots.iter().any(is)
+    /// `true` if the body has declared a variable of a row type.
+    pub(super) fn has_row_variables(&self) -> bool {
+        self.slots.iter().skip(self.found.unwrap_or(0)).any(|slot| matches!(slot.ty, VariableType::Row(_)))
     }
 
-    /// Changes the variables, also their types.
-    pub(super) fn change_all(&mut self, change: impl FnMut(&mut Slot<'b>)) {
-        self.slots.iter_mut().for_each(change);
+    /// Changes the variables that the body has declared. The parameters keep the types that the caller expects.
+    pub(super) fn change_declared(&mut self, change: impl FnMut(&mut Slot<'b>)) {
+        self.slots.iter_mut().skip(self.found.unwrap_or(0)).for_each(change);
         self.layout = None;
     }
 
