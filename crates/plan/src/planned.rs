@@ -33,7 +33,7 @@ pub struct PlannedStatement {
     pub ctes: Vec<Plan>,
     /// What the plan depends on: it is good for as long as these mean the same.
     pub uses: Vec<ObjectId>,
-    /// Those of `uses` that the statement names only as types, as a function's result `SETOF t` does.
+    /// The objects in `uses` that the statement names only as types, as a function's result `SETOF t` does.
     pub only_types: Vec<ObjectId>,
     /// What the role that runs it has to be allowed.
     pub needs: Needs,

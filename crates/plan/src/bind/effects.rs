@@ -12,7 +12,7 @@ use crate::planned::Notice;
 pub(crate) struct Effects {
     /// The objects that the plan depends on. A change to one of them invalidates the plan.
     pub(crate) uses: Vec<ObjectId>,
-    /// Those of `uses` that the statement names only as types.
+    /// The objects in `uses` that the statement names only as types.
     pub(crate) only_types: Vec<ObjectId>,
     /// The tables, views and columns that are read or written.
     pub(super) accesses: Accesses,
