@@ -101,7 +101,7 @@ impl CatalogSnapshot {
     /// Checks that values of `ty`, a type of `earlier`, can pass between plans of the two snapshots.
     ///
     /// # Errors
-    /// 0A000 if a field within the type was dropped or has another type.
+    /// 0A000 if a field within the type was added, dropped or retyped.
     pub fn check_fields_kept(&self, earlier: &CatalogSnapshot, ty: &DataType) -> Result<(), SqlError> {
         let fields = |catalog: &CatalogSnapshot, user: &UserType| -> Vec<(ColumnId, DataType)> {
             let UserKind::Composite(fields) = &user.kind else { return Vec::new() };
@@ -110,7 +110,7 @@ impl CatalogSnapshot {
         };
         for old in types_within(ty).into_iter().filter_map(DataType::user_type) {
             let Some(DataType::User(new)) = self.user_type(old.oid) else { continue };
-            if !fields(self, &new).starts_with(&fields(earlier, old)) {
+            if fields(self, &new) != fields(earlier, old) {
                 let what = format!("passing a row of type {} across a change of its fields", old.sql_name);
                 return Err(
                     SqlError::unsupported(what).with_hint("Change the type in a statement of its own.")
