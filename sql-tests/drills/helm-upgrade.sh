@@ -14,6 +14,8 @@ report_ready() { # ordinal
 # This machine's own clock may have no daemon. So the old pods get UTC from a time master, and the new ones ask a chronyd
 # that the drill starts. With -x, that never sets the clock.
 install "$earlier" image/root/usr/bin/meridian-0.5
+# That release links the C++ library dynamically.
+ldd "$earlier" | grep -o '/[^ ]*' | while read -r library; do install -D "$library" "image/root$library"; done
 "$earlier" time-master --listen "$(at 3)" 2>master.log &
 pids[7]=$!
 "$chronyd" -x -d -u root 'local stratum 1' 'port 0' "cmdport $((port + 4))" 'bindcmdaddress 127.0.0.1' 'bindcmdaddress /' \
