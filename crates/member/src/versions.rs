@@ -33,7 +33,7 @@ const CONSIDER_EVERY: u32 = 60;
 /// A new build that turns out to be bad can be taken back for so long.
 const TRIAL: u64 = 86_400;
 
-/// Nodes of one cluster; a scan of their records is one page.
+/// The most records of nodes in one page. Its size in bytes may end it earlier.
 const NODES_MAX: usize = 10_000;
 
 /// The version of a data folder: older builds refuse to open it.
@@ -215,19 +215,18 @@ impl Versions {
         {
             return Ok(false);
         }
-        let request = ScanRequest {
-            span: SystemKey::nodes(),
-            reverse: false,
-            limit: NODES_MAX,
-            locking: Locking::SHARED,
-        };
-        let page = txn.scan(request).await?;
         let is_behind = |record: &[u8]| {
             !is_decommissioned(record)
                 && serde_json::from_slice(record).is_ok_and(|record| Noted::of(&record).folder < target)
         };
-        if page.resume.is_some() || page.rows.iter().any(|(_, record)| is_behind(record)) {
-            return Ok(false);
+        let mut rest = Some(SystemKey::nodes());
+        while let Some(span) = rest {
+            let request = ScanRequest { span, reverse: false, limit: NODES_MAX, locking: Locking::SHARED };
+            let page = txn.scan(request).await?;
+            if page.rows.iter().any(|(_, record)| is_behind(record)) {
+                return Ok(false);
+            }
+            rest = page.resume;
         }
         let value = Some(Bytes::from(target.to_string()));
         txn.write(vec![
