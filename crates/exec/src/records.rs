@@ -7,13 +7,12 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use bytes::Bytes;
 use meridian_datum::Result;
 use meridian_kv_api::{
-    Attempts, Kv, KvError, KvTxn, KvWrite, Locking, ReadBound, ReadOnlyOptions, ScanRequest,
+    Attempts, Kv, KvError, KvTxn, KvWrite, Locking, ReadBound, ReadOnlyOptions, first_rows, scan_all,
 };
 use meridian_types::{Key, Span};
 
 use crate::kv_error::sql_error;
 use crate::kv_error::transact_sql;
-use crate::ops::PAGE_ROWS;
 
 fn reading(kv: &dyn Kv) -> Box<dyn KvTxn> {
     kv.begin_read_only(ReadOnlyOptions { bound: ReadBound::Strong, single_operation: false })
@@ -56,31 +55,13 @@ pub(crate) fn is_written_in(txn: &dyn KvTxn, span: &Span) -> bool {
 }
 
 async fn scan(txn: &dyn KvTxn, span: Span) -> Result<Vec<(Key, Bytes)>> {
-    let mut rest = Some(span);
-    let mut found = Vec::new();
-    while let Some(span) = rest {
-        let limit = PAGE_ROWS.get();
-        let request = ScanRequest { span, reverse: false, limit, locking: Locking::PLAIN };
-        let page = txn.scan(request).await.map_err(sql_error)?;
-        found.extend(page.rows);
-        rest = page.resume;
-    }
-    Ok(found)
+    scan_all(txn, span, Locking::PLAIN).await.map_err(sql_error)
 }
 
 /// The least key of a span that has a record.
 pub(crate) async fn first_key(kv: &dyn Kv, span: Span) -> Result<Option<Key>> {
-    let txn = reading(kv);
-    let mut rest = Some(span).filter(|span| !span.is_empty());
-    while let Some(span) = rest {
-        let request = ScanRequest { span, reverse: false, limit: 1, locking: Locking::PLAIN };
-        let page = txn.scan(request).await.map_err(sql_error)?;
-        if let Some((key, _)) = page.rows.into_iter().next() {
-            return Ok(Some(key));
-        }
-        rest = page.resume;
-    }
-    Ok(None)
+    let page = first_rows(&*reading(kv), span, 1, Locking::PLAIN).await.map_err(sql_error)?;
+    Ok(page.rows.into_iter().next().map(|(key, _)| key))
 }
 
 /// Changes some records together. The change is given them as they are, leaves them as they shall be, and is told whether an attempt

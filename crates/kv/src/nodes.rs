@@ -25,7 +25,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use meridian_keys::SystemKey;
-use meridian_kv_api::{Kv, KvError, KvTxn, KvWrite, Locking, ReadBound, ReadOnlyOptions, ScanRequest};
+use meridian_kv_api::{Kv, KvError, KvTxn, KvWrite, Locking, ReadBound, ReadOnlyOptions, scan_all};
 use meridian_rpc::admin::NodeAddress;
 use meridian_types::NodeId;
 use serde_json::Value;
@@ -81,13 +81,7 @@ pub(crate) async fn records_in(txn: &dyn KvTxn, locking: Locking) -> Result<Vec<
         let Ok(SystemKey::Node(node)) = SystemKey::decode(key.as_bytes()) else { return None };
         Some((node, serde_json::from_slice(&value).ok()?))
     };
-    let (mut records, mut rest) = (Vec::new(), Some(SystemKey::nodes()));
-    while let Some(span) = rest {
-        let page = txn.scan(ScanRequest { span, reverse: false, limit: usize::MAX, locking }).await?;
-        records.extend(page.rows.into_iter().filter_map(read));
-        rest = page.resume;
-    }
-    Ok(records)
+    Ok(scan_all(txn, SystemKey::nodes(), locking).await?.into_iter().filter_map(read).collect())
 }
 
 /// The nodes that may have planned something which they have not yet committed.

@@ -10,7 +10,7 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use futures::future::{BoxFuture, join_all};
 use meridian_keys::{SystemKey, meta_lookup_span, meta_span};
-use meridian_kv_api::{Kv, KvError, KvTxn, KvWrite, Locking, ReadWriteOptions, ScanRequest};
+use meridian_kv_api::{Kv, KvError, KvTxn, KvWrite, Locking, ReadWriteOptions, ScanRequest, first_rows};
 use meridian_shard::ShardDescriptor;
 use meridian_types::{GroupId, Key, NodeId, Span, TxnId};
 
@@ -171,9 +171,7 @@ impl Gateway {
             loop {
                 let txn = attempts.begin();
                 let begun = async {
-                    let any =
-                        ScanRequest { span: meta_span(), reverse: false, limit: 1, locking: Locking::SHARED };
-                    if !txn.scan(any).await?.rows.is_empty() {
+                    if !first_rows(&*txn, meta_span(), 1, Locking::SHARED).await?.rows.is_empty() {
                         return Ok(());
                     }
                     let record = |d: &ShardDescriptor| KvWrite {

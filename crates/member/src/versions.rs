@@ -18,7 +18,7 @@ use meridian_keys::SystemKey;
 use meridian_keys::local::NODE_FORMAT;
 use meridian_kv::Gateway;
 use meridian_kv::nodes::is_decommissioned;
-use meridian_kv_api::{Attempts, Kv, KvError, KvTxn, KvWrite, Locking, ScanRequest, transact};
+use meridian_kv_api::{Attempts, Kv, KvError, KvTxn, KvWrite, Locking, scan_all, transact};
 use meridian_session::{ClusterSettings, VERSION, VERSION_TARGET};
 use meridian_storage::{Durability, Engine, Family, StorageError, WriteBatch};
 use meridian_types::{ClusterVersion, NodeId, NotSpoken, Spoken, Version};
@@ -32,9 +32,6 @@ const CONSIDER_EVERY: u32 = 60;
 
 /// A new build that turns out to be bad can be taken back for so long.
 const TRIAL: u64 = 86_400;
-
-/// The most records of nodes in one page. Its size in bytes may end it earlier.
-const NODES_MAX: usize = 10_000;
 
 /// The version of a data folder: older builds refuse to open it.
 ///
@@ -137,6 +134,7 @@ impl Versions {
 
     /// Raises the version when it is to be raised, until dropped.
     pub(crate) async fn run(self, gateway: Gateway, settings: Arc<ClusterSettings>) {
+        let mut last_failure = None;
         for look in 1u32.. {
             tokio::time::sleep(LOOK_EVERY).await;
             let step = match settings.version_target() {
@@ -144,9 +142,12 @@ impl Versions {
                 None if look.is_multiple_of(CONSIDER_EVERY) => self.consider(&gateway, &settings).await,
                 Some(_) | None => Ok(()),
             };
-            if let Err(error) = step {
-                tracing::debug!(%error, "the cluster's version could not be looked after");
+            // All members take the last step at once, so most lose a conflict.
+            let failure = step.err().filter(|e| !matches!(e, KvError::Retry { .. })).map(|e| e.to_string());
+            if let Some(error) = failure.as_ref().filter(|_| failure != last_failure) {
+                tracing::warn!(%error, "a step towards the cluster's next version failed, and is tried again");
             }
+            last_failure = failure;
         }
     }
 
@@ -219,14 +220,12 @@ impl Versions {
             !is_decommissioned(record)
                 && serde_json::from_slice(record).is_ok_and(|record| Noted::of(&record).folder < target)
         };
-        let mut rest = Some(SystemKey::nodes());
-        while let Some(span) = rest {
-            let request = ScanRequest { span, reverse: false, limit: NODES_MAX, locking: Locking::SHARED };
-            let page = txn.scan(request).await?;
-            if page.rows.iter().any(|(_, record)| is_behind(record)) {
-                return Ok(false);
-            }
-            rest = page.resume;
+        if scan_all(txn, SystemKey::nodes(), Locking::SHARED)
+            .await?
+            .iter()
+            .any(|(_, record)| is_behind(record))
+        {
+            return Ok(false);
         }
         let value = Some(Bytes::from(target.to_string()));
         txn.write(vec![

@@ -4,16 +4,8 @@ use bytes::Bytes;
 use meridian_datum::SqlError;
 use meridian_exec::{sql_error, transact_sql};
 use meridian_keys::SystemKey;
-use meridian_kv_api::{
-    Attempts, Kv, KvError, KvTxn, KvWrite, Locking, ReadBound, ReadOnlyOptions, ScanRequest,
-};
-use meridian_tuning::tunable;
+use meridian_kv_api::{Attempts, Kv, KvError, KvWrite, Locking, ReadBound, ReadOnlyOptions, scan_all};
 use meridian_types::{Duration, Key, Span, Timestamp};
-
-tunable! {
-    /// Rows of one read.
-    const PAGE_ROWS: usize = 1_000, small = 2;
-}
 
 /// Rows may be this old where all of them are read.
 const STALENESS: Duration = Duration::from_secs(1);
@@ -35,23 +27,7 @@ pub(crate) async fn read_all(
 ) -> Result<Vec<(Key, Bytes)>, KvError> {
     let bound = ReadBound::AtLeast(kv.now()?.earliest().saturating_sub(STALENESS).max(since));
     let txn = kv.begin_read_only(ReadOnlyOptions { bound, single_operation: true });
-    scan_all(&*txn, span).await
-}
-
-/// All rows of `span` in a snapshot.
-pub(crate) async fn scan_all(txn: &dyn KvTxn, span: Span) -> Result<Vec<(Key, Bytes)>, KvError> {
-    let mut rest = Some(span);
-    let mut rows = Vec::new();
-    while let Some(span) = rest {
-        let request = ScanRequest { span, reverse: false, limit: PAGE_ROWS.get(), locking: Locking::SHARED };
-        let page = txn.scan(request).await?;
-        if page.rows.len() >= PAGE_ROWS.get() {
-            PAGE_ROWS.note_crossing();
-        }
-        rows.extend(page.rows);
-        rest = page.resume;
-    }
-    Ok(rows)
+    scan_all(&*txn, span, Locking::SHARED).await
 }
 
 /// Changes one row by what it holds, in a transaction of its own, which is tried again where it loses. Returns

@@ -34,8 +34,8 @@ pub use walk::{Checkpoint, WalkParameter, WalkPlan};
 use bytes::Bytes;
 use meridian_datum::{SqlError, SqlState};
 use meridian_keys::{JobId, SystemKey};
-use meridian_kv_api::{KvTxn, KvWrite, Locking, ScanRequest};
-use meridian_types::{Duration, Key, NodeId, Span, Timestamp, limits};
+use meridian_kv_api::{KvTxn, KvWrite, Locking, scan_all};
+use meridian_types::{Duration, Key, NodeId, Span, Timestamp};
 
 use crate::ids::{IndexId, TableId};
 use crate::store::{CatalogError, Holds};
@@ -377,18 +377,8 @@ impl Job {
 
     /// All jobs, oldest first.
     pub async fn all(txn: &dyn KvTxn) -> Result<Vec<Job>, CatalogError> {
-        let mut jobs = Vec::new();
-        let mut rest = Some(SystemKey::jobs());
-        while let Some(span) = rest {
-            let limit = limits::SCAN_PAGE_ROWS;
-            let request = ScanRequest { span, reverse: false, limit, locking: Locking::SHARED };
-            let page = txn.scan(request).await?;
-            for (key, value) in page.rows {
-                jobs.push(Job::read(&key, &value)?);
-            }
-            rest = page.resume;
-        }
-        Ok(jobs)
+        let rows = scan_all(txn, SystemKey::jobs(), Locking::SHARED).await?;
+        rows.iter().map(|(key, value)| Job::read(key, value)).collect()
     }
 
     /// Writes the record.

@@ -7,7 +7,7 @@
 use async_trait::boxed;
 use meridian_datum::UserKind;
 use meridian_keys::{DescriptorId, SystemKey};
-use meridian_kv_api::{KvTxn, KvWrite, Locking, ScanRequest};
+use meridian_kv_api::{KvTxn, KvWrite, Locking, first_rows};
 
 use super::codec::{self, Descriptor};
 use super::journal::Difference;
@@ -253,8 +253,7 @@ impl Applier<'_> {
         }
         for &(kind, id) in &self.dropped {
             let span = SystemKey::names_below(DescriptorId::new(u64::from(id)));
-            let request = ScanRequest { span, reverse: false, limit: 1, locking: Locking::SHARED };
-            if !self.txn.scan(request).await?.rows.is_empty() {
+            if !first_rows(self.txn, span, 1, Locking::SHARED).await?.rows.is_empty() {
                 return Err(CatalogError::InUse { kind, id });
             }
         }

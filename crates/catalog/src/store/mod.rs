@@ -50,10 +50,10 @@ use bytes::Bytes;
 use meridian_keys::{DescriptorId, SystemKey, TableId as KeyTableId};
 use meridian_kv_api::{
     ChangePosition, ChangesRequest, Cluster, Kv, KvError, KvTxn, KvWrite, Locking, ReadBound,
-    ReadOnlyOptions, ScanRequest,
+    ReadOnlyOptions, scan_all,
 };
 use meridian_tuning::tunable;
-use meridian_types::{Key, Span, Timestamp, Version, limits};
+use meridian_types::{Key, Span, Timestamp, Version};
 
 pub use analysis::Analysis;
 pub use claims::Claims;
@@ -502,16 +502,7 @@ async fn delete(txn: &dyn KvTxn, key: SystemKey) -> Result<(), CatalogError> {
 }
 
 async fn scan(txn: &dyn KvTxn, span: Span) -> Result<Vec<(Key, Bytes)>, CatalogError> {
-    let mut rows = Vec::new();
-    let mut rest = Some(span);
-    while let Some(span) = rest {
-        let request =
-            ScanRequest { span, reverse: false, limit: limits::SCAN_PAGE_ROWS, locking: Locking::SHARED };
-        let page = txn.scan(request).await?;
-        rows.extend(page.rows);
-        rest = page.resume;
-    }
-    Ok(rows)
+    Ok(scan_all(txn, span, Locking::SHARED).await?)
 }
 
 fn corrupt(key: &Key, error: &CodecError) -> CatalogError {

@@ -178,6 +178,17 @@ async fn change_planned(
 }
 
 #[tokio::test]
+async fn a_schema_stays_while_a_name_follows_those_that_go_with_it() {
+    let kv = filled().await;
+    let mut first = log();
+    (first.id, first.schema, first.name) = (TableId(17_000), APP, "a".into());
+    change(&kv, vec![create(first.clone())]).await.unwrap();
+    (first.version, first.dropped_at) = (2, Some(Timestamp::from_nanos(1)));
+    let changes = vec![CatalogChange::ReplaceTable(Box::new(first)), CatalogChange::DropSchema(APP)];
+    assert_eq!(change(&kv, changes).await, Err(CatalogError::InUse { kind: ObjectKind::Schema, id: APP.0 }));
+}
+
+#[tokio::test]
 async fn what_goes_holds_nothing_and_what_comes_has_a_home() {
     let kv = filled().await;
     let drop_app = || vec![CatalogChange::DropSchema(APP)];

@@ -11,7 +11,7 @@ use meridian_catalog::{CatalogSnapshot, ObjectId};
 use meridian_datum::Result;
 use meridian_keys::change_log::{self, Lane, Section};
 use meridian_keys::home::Home;
-use meridian_kv_api::{Locking, ReadBound, ReadOnlyOptions, ScanRequest};
+use meridian_kv_api::{Locking, ReadBound, ReadOnlyOptions, first_rows};
 use meridian_stream::{Merge, Next};
 use meridian_tuning::tunable;
 use meridian_types::{Duration, Labels, Span, Timestamp};
@@ -264,8 +264,8 @@ impl Commit {
         let span = Span::new(key(self.next_chunk), Some(key(self.head.chunks)));
         let options = ReadOnlyOptions { bound: ReadBound::At(self.at), single_operation: true };
         let limit = PAGE_CHUNKS.piece_of(self.head.chunks.saturating_sub(self.next_chunk) as usize);
-        let request = ScanRequest { span, reverse: false, limit, locking: Locking::PLAIN };
-        let page = stream.kv.begin_read_only(options).scan(request).await.map_err(sql_error)?;
+        let txn = stream.kv.begin_read_only(options);
+        let page = first_rows(&*txn, span, limit, Locking::PLAIN).await.map_err(sql_error)?;
         let first = self.next_chunk;
         for (found, chunk) in page.rows {
             if found == key(self.next_chunk) {

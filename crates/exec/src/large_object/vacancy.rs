@@ -9,7 +9,7 @@ use meridian_catalog::DatabaseId;
 use meridian_keys::large_object::{Section, Space};
 use meridian_keys::{DescriptorId, SystemKey};
 use meridian_kv_api::{
-    Attempts, Kv, KvError, KvTxn, KvWrite, LockWait, Locking, ReadBound, ReadOnlyOptions, ScanRequest,
+    Attempts, Kv, KvError, KvTxn, KvWrite, LockWait, Locking, ReadBound, ReadOnlyOptions, first_rows,
     transact,
 };
 use meridian_types::Key;
@@ -22,15 +22,8 @@ fn key(database: DatabaseId) -> Key {
 }
 
 async fn has_objects(txn: &dyn KvTxn, database: DatabaseId, locking: Locking) -> Result<bool, KvError> {
-    let mut rest = Some(Space::of(database.0).section(Section::Heads));
-    while let Some(span) = rest {
-        let page = txn.scan(ScanRequest { span, reverse: false, limit: 1, locking }).await?;
-        if !page.rows.is_empty() {
-            return Ok(true);
-        }
-        rest = page.resume;
-    }
-    Ok(false)
+    let heads = Space::of(database.0).section(Section::Heads);
+    Ok(!first_rows(txn, heads, 1, locking).await?.rows.is_empty())
 }
 
 async fn record(txn: &dyn KvTxn, database: DatabaseId, state: &'static [u8]) -> Result<(), KvError> {

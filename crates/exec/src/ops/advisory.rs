@@ -7,11 +7,10 @@ use meridian_catalog::advisory::{AdvisoryLock, LockOwner, LockRequest, decode_le
 use meridian_datum::{Datum, Result, SqlError, SqlState};
 use meridian_introspection::{AdvisoryAction, AdvisoryCall};
 use meridian_keys::{AdvisoryId, AdvisoryKey, DescriptorId, SystemKey};
-use meridian_kv_api::{KvTxn, Locking, ReadBound, ReadOnlyOptions, ScanRequest};
+use meridian_kv_api::{KvTxn, Locking, ReadBound, ReadOnlyOptions, scan_all};
 use meridian_types::{Key, Span};
 
 use crate::context::Statement;
-use crate::ops::PAGE_ROWS;
 
 /// Calls a function. A NULL among the arguments makes nothing happen, as in PostgreSQL.
 pub(crate) async fn call(stmt: &Statement, call: AdvisoryCall, args: &[Datum]) -> Result<Datum> {
@@ -41,16 +40,7 @@ pub(crate) async fn call(stmt: &Statement, call: AdvisoryCall, args: &[Datum]) -
 }
 
 async fn scan(stmt: &Statement, txn: &dyn KvTxn, span: Span) -> Result<Vec<(Key, Bytes)>> {
-    let mut rest = Some(span);
-    let mut all = Vec::new();
-    while let Some(span) = rest {
-        let limit = PAGE_ROWS.get();
-        let request = ScanRequest { span, reverse: false, limit, locking: Locking::SHARED };
-        let page = stmt.wait(txn.scan(request)).await?;
-        all.extend(page.rows);
-        rest = page.resume;
-    }
-    Ok(all)
+    stmt.wait(scan_all(txn, span, Locking::SHARED)).await
 }
 
 /// A session has an advisory lock, or waits for it.

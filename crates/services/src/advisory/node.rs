@@ -12,10 +12,10 @@ use meridian_catalog::advisory::{
 };
 use meridian_keys::{AdvisoryKey, SystemKey};
 use meridian_kv_api::{
-    Attempts, Cluster, Kv, KvError, KvTxn, KvWrite, Locking, ReadBound, ReadOnlyOptions, ScanRequest, Swap,
+    Attempts, Cluster, Kv, KvError, KvTxn, KvWrite, Locking, ReadBound, ReadOnlyOptions, Swap, scan_all,
     transact,
 };
-use meridian_types::{Duration, Gate, Key, NodeId, Span, Timestamp, limits};
+use meridian_types::{Duration, Gate, Key, NodeId, Span, Timestamp};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
@@ -84,15 +84,7 @@ pub(super) fn corrupt(error: UnreadableLock) -> KvError {
 
 /// Reads all rows of a span.
 async fn rows(txn: &dyn KvTxn, span: Span) -> Result<Vec<(Key, Bytes)>, KvError> {
-    let mut rest = Some(span);
-    let mut all = Vec::new();
-    while let Some(span) = rest {
-        let limit = limits::SCAN_PAGE_ROWS;
-        let page = txn.scan(ScanRequest { span, reverse: false, limit, locking: Locking::SHARED }).await?;
-        all.extend(page.rows);
-        rest = page.resume;
-    }
-    Ok(all)
+    scan_all(txn, span, Locking::SHARED).await
 }
 
 fn lease_key(holder: &Holder) -> Key {

@@ -17,7 +17,7 @@ use bytes::Bytes;
 use meridian_datum::{PostgresVersion, SqlError};
 use meridian_exec::admission::Tuning;
 use meridian_keys::SystemKey;
-use meridian_kv_api::{Kv, KvError, KvTxn, TXN_BYTES_MAX};
+use meridian_kv_api::{Kv, KvError, KvTxn, Locking, TXN_BYTES_MAX, scan_all};
 use meridian_plan::session::Isolation;
 use meridian_schema::{Pace, Pins};
 use meridian_types::{ClusterVersion, Duration, Gate, Key, NodeId, ReadMostly, Timestamp, Version};
@@ -416,7 +416,7 @@ impl ClusterSettings {
     #[boxed]
     pub async fn recall(&self, base: &dyn KvTxn) -> Result<(), KvError> {
         let before = self.values.read().sets;
-        self.adopt(system_rows::scan_all(base, SystemKey::all_settings()).await?, true, before);
+        self.adopt(scan_all(base, SystemKey::all_settings(), Locking::SHARED).await?, true, before);
         Ok(())
     }
 

@@ -9,7 +9,7 @@ use meridian_catalog::advisory::Holder;
 use meridian_catalog::notify::{Notification, UnreadableQueue};
 use meridian_exec::CancelHandle;
 use meridian_keys::{DescriptorId, SystemKey};
-use meridian_kv_api::{Kv, KvError, Locking, ReadBound, ReadOnlyOptions, ScanRequest};
+use meridian_kv_api::{Kv, KvError, Locking, ReadBound, ReadOnlyOptions, first_rows};
 use meridian_tuning::tunable;
 use meridian_types::{Timestamp, limits};
 use parking_lot::Mutex;
@@ -114,7 +114,7 @@ async fn entries(
 ) -> Result<Vec<(u64, Arc<Notification>)>, KvError> {
     let txn = kv.begin_read_only(ReadOnlyOptions { bound: ReadBound::Strong, single_operation: true });
     let span = SystemKey::notifications(database, from..u64::MAX);
-    let page = txn.scan(ScanRequest { span, reverse: false, limit, locking: Locking::PLAIN }).await?;
+    let page = first_rows(&*txn, span, limit, Locking::PLAIN).await?;
     let mut found = Vec::with_capacity(page.rows.len());
     for (key, value) in page.rows {
         let Ok(SystemKey::Notification { number, .. }) = SystemKey::decode(key.as_bytes()) else {

@@ -10,14 +10,13 @@ use std::time::Duration;
 use bytes::Bytes;
 use meridian_exec::statements::{StatementRecord, StatementReport};
 use meridian_keys::SystemKey;
-use meridian_kv_api::{Kv, KvError, KvWrite, ReadBound, ReadOnlyOptions, write_blindly};
+use meridian_kv_api::{Kv, KvError, KvWrite, Locking, ReadBound, ReadOnlyOptions, scan_all, write_blindly};
 use meridian_tuning::tunable;
 use meridian_types::{Gate, Key, NodeId, Span};
 use tokio::time::{sleep, timeout};
 
 use super::{BYTES_MAX, RETENTION};
 use crate::node::Services;
-use crate::system_rows::scan_all;
 
 /// How often new statements are stored.
 const ROUND: Duration = Duration::from_secs(15);
@@ -212,7 +211,7 @@ async fn read(kv: &dyn Kv, spans: Vec<Span>) -> Result<Vec<(Key, StatementRecord
     let txn = kv.begin_read_only(ReadOnlyOptions { bound: ReadBound::Strong, single_operation: false });
     let mut records = Vec::new();
     for span in spans {
-        let rows = scan_all(&*txn, span).await?;
+        let rows = scan_all(&*txn, span, Locking::SHARED).await?;
         records.extend(
             rows.into_iter().filter_map(|(key, row)| Some((key, StatementRecord::from_bytes(&row)?))),
         );
