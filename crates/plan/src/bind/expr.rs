@@ -619,7 +619,7 @@ pub(crate) fn disjunction(parts: Vec<Expr>) -> Expr {
 }
 
 /// `true` for keywords that look like column names but denote values.
-fn is_value_keyword(name: &str) -> bool {
+pub(super) fn is_value_keyword(name: &str) -> bool {
     matches!(
         name,
         "current_date"

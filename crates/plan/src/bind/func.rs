@@ -64,6 +64,13 @@ impl CallSyntax<'_> {
     }
 }
 
+/// `true` for the key words that are bound like calls, although PostgreSQL has no functions of their names.
+pub(super) fn is_call_syntax(name: &str) -> bool {
+    let is_function = matches!(name, "current_user" | "session_user" | "current_schema");
+    super::expr::is_value_keyword(name) && !is_function
+        || matches!(name, "coalesce" | "nullif" | "greatest" | "least")
+}
+
 /// `ROW(...)`, which is syntax and no name that can be quoted.
 pub(super) fn is_row_constructor(f: &ast::Function) -> bool {
     let is_plain = f.over.is_none() && f.filter.is_none() && matches!(f.args, FunctionArguments::List(_));
@@ -167,7 +174,11 @@ impl Binder<'_> {
         if let Some(over) = call.over {
             return self.window_function(&call, over, cx);
         }
-        if call.name == "grouping" {
+        // In quotes, a key word such as COALESCE is an ordinary name.
+        let is_quoted =
+            f.name.0.last().and_then(|part| part.as_ident()).is_some_and(|i| i.quote_style.is_some());
+        let is_users_name = is_quoted && is_users(self);
+        if call.name == "grouping" && !is_users_name {
             return self.grouping(&call, cx);
         }
         if self.names_aggregate(&call.written) {
@@ -228,6 +239,12 @@ impl Binder<'_> {
             && let Some(row) = self.row_around(written, value, cx.scope)
         {
             *value = row;
+        }
+        if is_users_name
+            && is_call_syntax(&call.name)
+            && let Some(e) = self.routine_call(&call, &args)?
+        {
+            return Ok(e);
         }
         if let ("nullif", [value, _]) = (call.name.as_str(), call.args.as_slice()) {
             self.refuse_operator_of(self.domain_of(value), "=").at(at)?;

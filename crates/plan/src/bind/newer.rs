@@ -18,7 +18,8 @@ impl Resolver<'_> {
     /// `true` if a user's function comes before the built-in one, because the session's version has no such function.
     /// Stored SQL names users' functions by id, so a plain name there means the built-in one.
     pub(super) fn gives_way(&self, name: &str, args: &[DataType]) -> bool {
-        self.stored.is_none() && is_newer_than_15(name, args) && !self.ctx.postgres_version().is_18()
+        let is_newer = || is_newer_than_15(name, args) && !self.ctx.postgres_version().is_18();
+        self.stored.is_none() && (is_newer() || super::func::is_call_syntax(name))
     }
 }
 

@@ -58,6 +58,12 @@ impl<'q> Writer<'_, 'q> {
         if matches!(f.args, ast::FunctionArguments::None) {
             return Ok(Node::KeyWord(call.name.to_uppercase()));
         }
+        if let Some((name, mut args)) =
+            self.user_call(&call.written, &call.args, &call.names, call.variadic)?
+        {
+            let variadic = call.variadic || self.gather(&call.written, &call.args, &call.names, &mut args);
+            return Ok(Node::Call { name, args, variadic });
+        }
         let conditional = match call.name.as_str() {
             "coalesce" => Some("COALESCE"),
             "greatest" => Some("GREATEST"),
@@ -77,13 +83,8 @@ impl<'q> Writer<'_, 'q> {
         }
         if matches!(call.name.as_str(), "current_timestamp" | "localtimestamp" | "localtime" | "current_time")
         {
-            return Ok(Node::KeyWord(format!("{}({})", call.name.to_uppercase(), call.args[0])));
-        }
-        if let Some((name, mut args)) =
-            self.user_call(&call.written, &call.args, &call.names, call.variadic)?
-        {
-            let variadic = call.variadic || self.gather(&call.written, &call.args, &call.names, &mut args);
-            return Ok(Node::Call { name, args, variadic });
+            let digits = call.args.first().map(|digits| format!("({digits})")).unwrap_or_default();
+            return Ok(Node::KeyWord(format!("{}{digits}", call.name.to_uppercase())));
         }
         if let Some(node) = self.spanner_call(&call)? {
             return Ok(node);
