@@ -5,7 +5,7 @@
 
 use std::sync::Arc;
 
-use meridian_datum::{DataType, Field, SqlError, UserKind, UserType};
+use meridian_datum::{DataType, Field, UserKind, UserType};
 
 use crate::ids::{ColumnId, ObjectId, SchemaId, TableId};
 use crate::notes::{Notes, Part};
@@ -18,10 +18,11 @@ pub const ARRAY: u32 = 0x8000_0000;
 
 /// The schema, the name and the visible columns of a table or a view.
 fn relation(snapshot: &CatalogSnapshot, id: ObjectId) -> Option<(SchemaId, &str, Vec<Field>)> {
-    let field = |name: &String, ty: &DataType, notes: &Notes, id| Field {
+    let field = |name: &String, ty: &DataType, notes: &Notes, id: ColumnId| Field {
         name: name.clone(),
         ty: ty.clone(),
         collation: notes.collation(Part::Column(id)),
+        number: id.0,
     };
     if let Some(Object::View(view)) = snapshot.object(id) {
         let numbered = view.columns.iter().zip(1..);
@@ -96,28 +97,6 @@ impl CatalogSnapshot {
     /// The relations whose rows a value of this type can contain, at any depth.
     pub fn relations_within(&self, ty: &DataType) -> Vec<ObjectId> {
         types_within(ty).into_iter().filter_map(|ty| self.relation_of_type(ty)).collect()
-    }
-
-    /// Checks that values of `ty`, a type of `earlier`, can pass between plans of the two snapshots.
-    ///
-    /// # Errors
-    /// 0A000 if a field within the type was added, dropped or retyped.
-    pub fn check_fields_kept(&self, earlier: &CatalogSnapshot, ty: &DataType) -> Result<(), SqlError> {
-        let fields = |catalog: &CatalogSnapshot, user: &UserType| -> Vec<(ColumnId, DataType)> {
-            let UserKind::Composite(fields) = &user.kind else { return Vec::new() };
-            let ids = catalog.row_columns(ObjectId(user.oid)).into_iter().map(|(id, _)| id);
-            ids.zip(fields.iter().map(|field| field.ty.without_modifier())).collect()
-        };
-        for old in types_within(ty).into_iter().filter_map(DataType::user_type) {
-            let Some(DataType::User(new)) = self.user_type(old.oid) else { continue };
-            if fields(self, &new) != fields(earlier, old) {
-                let what = format!("passing a row of type {} across a change of its fields", old.sql_name);
-                return Err(
-                    SqlError::unsupported(what).with_hint("Change the type in a statement of its own.")
-                );
-            }
-        }
-        Ok(())
     }
 
     /// The relation whose row type this is, or an array over it.

@@ -206,12 +206,15 @@ impl Making<'_> {
             }
             TypeKind::Domain(domain) => UserKind::Domain(self.resolved(&domain.base)),
             TypeKind::Composite(composite) => {
-                let field = |(f, number): (&Field, u32)| Field {
+                let field = |((f, position), number): ((&Field, u32), ColumnId)| Field {
                     name: f.name.clone(),
                     ty: self.resolved(&f.ty),
-                    collation: desc.head.notes.collation(Part::Column(ColumnId(number))),
+                    collation: desc.head.notes.collation(Part::Column(ColumnId(position))),
+                    number: number.0,
                 };
-                UserKind::Composite(composite.fields.iter().zip(1..).map(field).collect())
+                UserKind::Composite(
+                    composite.fields.iter().zip(1..).zip(composite.numbers()).map(field).collect(),
+                )
             }
         };
         let made = DataType::User(Arc::new(user_type(self.snapshot, desc, kind)));

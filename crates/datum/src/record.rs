@@ -78,16 +78,47 @@ impl DataType {
         DataType::record_of(types.zip(1..).map(field).collect())
     }
 
-    /// Stricter than `==`, which ignores the names, modifiers and collations of an anonymous row's fields.
+    /// The same composite type with other fields. Other types stay as they are.
+    #[must_use]
+    pub fn with_fields(&self, fields: Vec<Field>) -> DataType {
+        match self {
+            DataType::User(user) if self.is_composite() => DataType::User(Arc::new(UserType {
+                oid: user.oid,
+                array_oid: user.array_oid,
+                name: user.name.clone(),
+                sql_name: user.sql_name.clone(),
+                kind: UserKind::Composite(fields),
+            })),
+            _ => self.clone(),
+        }
+    }
+
+    /// `true` for a composite type, also beneath arrays and domains.
+    pub fn holds_rows(&self) -> bool {
+        self.user_type().is_some_and(|user| match &user.kind {
+            UserKind::Domain(base) => base.holds_rows(),
+            kind => matches!(kind, UserKind::Composite(_)),
+        })
+    }
+
+    /// Stricter than `==`, which ignores the fields of a named row, and the names, modifiers and collations of an
+    /// anonymous row's fields.
     pub fn is_identical(&self, other: &DataType) -> bool {
         match (self, other) {
             (DataType::Array(a), DataType::Array(b)) => a.is_identical(b),
             (DataType::User(a), DataType::User(b)) if !Arc::ptr_eq(a, b) => {
+                let is_anonymous = a.oid == DataType::Record.oid();
                 let is_same = |(a, b): (&Field, &Field)| {
-                    a.name == b.name && a.collation == b.collation && a.ty.is_identical(&b.ty)
+                    (is_anonymous || a.number == b.number)
+                        && a.name == b.name
+                        && a.collation == b.collation
+                        && a.ty.is_identical(&b.ty)
                 };
                 let (own, others) = (self.fields(), other.fields());
-                a.oid == b.oid && own.len() == others.len() && own.iter().zip(others).all(is_same)
+                a.oid == b.oid
+                    && own.len() == others.len()
+                    && own.iter().zip(others).all(is_same)
+                    && a.base().zip(b.base()).is_none_or(|(a, b)| a.is_identical(b))
             }
             (DataType::User(_), DataType::User(_)) => true,
             _ => self == other,

@@ -43,7 +43,7 @@ pub enum UserKind {
 }
 
 /// A field of a composite type.
-#[derive(Clone, PartialEq, Eq, Debug)]
+#[derive(Clone, Eq, Debug)]
 pub struct Field {
     /// What it is called.
     pub name: String,
@@ -51,12 +51,21 @@ pub struct Field {
     pub ty: DataType,
     /// The oid of its collation, unless that is its type's. Descriptors keep it in their notes instead.
     pub collation: Option<u32>,
+    /// Identifies the field in all versions of a user's type, whatever its name and place. Descriptors and other rows have 0.
+    pub number: u32,
+}
+
+/// The number means something only within one type, and fields of different types are compared too.
+impl PartialEq for Field {
+    fn eq(&self, other: &Field) -> bool {
+        (&self.name, &self.ty, self.collation) == (&other.name, &other.ty, other.collation)
+    }
 }
 
 impl Field {
     /// A field that has the collation of its type.
     pub fn new(name: impl Into<String>, ty: DataType) -> Field {
-        Field { name: name.into(), ty, collation: None }
+        Field { name: name.into(), ty, collation: None, number: 0 }
     }
 }
 

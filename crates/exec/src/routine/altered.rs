@@ -1,58 +1,178 @@
-//! Row variables follow their type when the running routine alters it, as a migration in a DO block does.
+//! Variables follow their row types when the running routine alters those, as a migration in a DO block does.
+//!
+//! Invariant: no plan is made for a frame whose types are of another catalog. So a kept plan that fits the catalog and the
+//! frame's layout needs no further check. What reads or writes a variable without a plan calls
+//! [`Run::follow_row_types`] first.
 
 use std::sync::Arc;
 
-use meridian_catalog::{CatalogSnapshot, ObjectId};
-use meridian_datum::Datum;
-use meridian_datum::cast::is_no_op;
+use meridian_catalog::CatalogSnapshot;
+use meridian_datum::{DataType, Datum, Field, RecordValue, Result, SqlError};
 use meridian_plan::VariableType;
 
 use super::steps::Run;
 use super::variables::{Fields, Held, RowValue, Slot};
 
+/// The past of a variable that has followed its type and was not assigned since.
+#[derive(Debug)]
+pub(super) struct Altered {
+    /// The variable as it was assigned. A dropped field comes back from here if its DROP is undone.
+    ty: VariableType,
+    pub(super) held: Held,
+    /// For a single value that keeps a retyped field, the type of the variable's next value.
+    declared: Option<DataType>,
+}
+
 impl Run<'_, '_> {
-    /// The catalog to pass to [`Run::follow_row_types`] later; `None` if no variable has a row type.
-    pub(super) fn catalog_of_rows(&self) -> Option<Arc<CatalogSnapshot>> {
-        self.frame.has_row_variables().then(|| self.host.statement().catalog.clone())
+    /// Reshapes the variables if the catalog has changed. No place in the frame may be held across this.
+    #[inline]
+    pub(super) fn follow_row_types(&mut self) -> Result<()> {
+        self.refresh();
+        if !std::ptr::eq(self.followed.as_ptr(), Arc::as_ptr(&self.host.statement().catalog)) {
+            self.reshape_variables()?;
+        }
+        Ok(())
     }
 
-    /// Gives the row variables the fields that their types have now. No place in the frame may be held across this.
-    pub(super) fn follow_row_types(&mut self, before: Option<Arc<CatalogSnapshot>>) {
-        let Some(before) = before else { return };
-        if self.host.statement().is_behind() {
-            self.refresh();
-        }
+    /// Gives all variables the fields that their types have now. Returns `true` if one has changed.
+    #[cold]
+    pub(super) fn reshape_variables(&mut self) -> Result<bool> {
         let catalog = &self.host.statement().catalog;
-        if !Arc::ptr_eq(&before, catalog) {
-            self.frame.change_declared(|slot| follow(slot, &before, catalog));
+        let mut has_changed = false;
+        for at in 0..self.frame.len() {
+            let Some(followed) = followed(self.frame.slot(at), catalog) else { continue };
+            if self.partly_assigned == Some(at) {
+                return Err(SqlError::unsupported("changing a variable's row type within its subscripts"));
+            }
+            self.frame.change(at, |slot| slot.adopt(followed));
+            has_changed = true;
         }
+        self.may_hold_old_rows |= has_changed || !std::ptr::eq(self.followed.as_ptr(), Arc::as_ptr(catalog));
+        self.followed = Arc::downgrade(catalog);
+        Ok(has_changed)
+    }
+
+    /// Reshapes the parameters of a computed text, which wait outside the frame.
+    pub(super) fn reshape_parameters(&mut self, values: &mut [Datum], types: &mut [DataType]) -> Result<()> {
+        self.follow_row_types()?;
+        for (value, ty) in values.iter_mut().zip(types).filter(|_| self.may_hold_old_rows) {
+            if let Some(reshaped) = self.host.statement().catalog.reshaped(value, ty) {
+                (*value, *ty) = reshaped;
+            }
+        }
+        Ok(())
+    }
+
+    /// Reshapes a row of a named type. The fields of other rows are reshaped when they are converted.
+    pub(super) fn reshaped_row(&self, row: RowValue) -> RowValue {
+        let named = row.fields.row_type().filter(|_| self.may_hold_old_rows);
+        named.and_then(|ty| reshaped(&row, ty, &self.host.statement().catalog)).unwrap_or(row)
     }
 }
 
-fn follow(slot: &mut Slot<'_>, before: &CatalogSnapshot, catalog: &CatalogSnapshot) {
-    let VariableType::Row(declared) = &slot.ty else { return };
-    let Some(ty) = declared.row_type().and_then(|ty| catalog.user_type(ty.oid())) else { return };
-    let (fields, id) = (Fields::of_type(&ty), ObjectId(ty.oid()));
-    if fields == *declared {
-        return;
+fn reshaped(row: &RowValue, ty: &DataType, catalog: &CatalogSnapshot) -> Option<RowValue> {
+    match catalog.reshaped(&Datum::Record(RecordValue::of_type(row.values.clone(), ty.clone())), ty)? {
+        (Datum::Record(values), ty) => Some(RowValue::of(&values, &ty)),
+        _ => unreachable!("a reshaped row is a row"),
     }
-    if let Held::Row(Some(row)) = &mut slot.held {
-        let (old, new) = (before.row_columns(id), catalog.row_columns(id));
-        let value = |at: usize| {
-            let (column, name) = *new.get(at)?;
-            let name = old.iter().find(|(own, _)| *own == column).map_or(name, |(_, name)| *name);
-            match row.fields.iter().zip(&row.values).find(|((own, _), _)| **own == *name) {
-                Some(((_, from), value)) if !value.is_null() => {
-                    is_no_op(from, &fields[at].1).then(|| value.clone())
-                }
-                _ => Some(Datum::Null),
+}
+
+/// What a variable becomes under `catalog`; `None` if it stays as it is.
+fn followed(slot: &Slot<'_>, catalog: &CatalogSnapshot) -> Option<Altered> {
+    let own = match (&slot.ty, &slot.held) {
+        (VariableType::Value(ty), Held::Value(_)) if ty.holds_rows() => slot.declared().unwrap_or(ty).clone(),
+        (VariableType::Row(fields), Held::Row(_)) => fields.data_type(),
+        (VariableType::Record, Held::Row(Some(row))) => row.fields.data_type(),
+        _ => return None,
+    };
+    let (ty, held) = slot.altered.as_ref().map_or((&slot.ty, &slot.held), |past| (&past.ty, &past.held));
+    let present = catalog.present_type(&own);
+    // A record with a retyped field has lost its type's name, and only its past knows that type.
+    if present.is_identical(&own) && (slot.altered.is_none() || *ty != VariableType::Record) {
+        return None;
+    }
+    Some(match (ty, held) {
+        (VariableType::Value(ty), Held::Value(value)) => {
+            let (value, ty) = catalog.reshaped(value, ty).unwrap_or_else(|| (value.clone(), ty.clone()));
+            let declared = (ty != present).then_some(present);
+            Altered { ty: VariableType::Value(ty), held: Held::Value(value), declared }
+        }
+        (VariableType::Row(declared), Held::Row(Some(row))) => {
+            // The row may keep fields that an earlier change has retyped.
+            let named = declared.data_type();
+            let own = |(field, (_, ty)): (&Field, &(_, DataType))| Field { ty: ty.clone(), ..field.clone() };
+            let old = named.with_fields(named.fields().iter().zip(row.fields.iter()).map(own).collect());
+            let (mut row, fields) =
+                (reshaped(row, &old, catalog).unwrap_or_else(|| row.clone()), Fields::of_type(&present));
+            row.take_types(&fields, None);
+            Altered { ty: VariableType::Row(fields), held: Held::Row(Some(row)), declared: None }
+        }
+        (_, Held::Row(Some(row))) => {
+            let row = reshaped(row, &row.fields.data_type(), catalog).unwrap_or_else(|| row.clone());
+            if matches!(&slot.held, Held::Row(Some(now)) if now.fields == row.fields) {
+                return None;
             }
+            Altered { ty: VariableType::Record, held: Held::Row(Some(row)), declared: None }
+        }
+        _ => unreachable!("a variable keeps its kind"),
+    })
+}
+
+impl RowValue {
+    /// Gives the types of `declared` to the fields that are NULL, and to the one that has just been assigned.
+    fn take_types(&mut self, declared: &Fields, assigned: Option<usize>) {
+        let field = |at: usize| match assigned == Some(at) || self.values[at].is_null() {
+            true => declared[at].clone(),
+            false => self.fields[at].clone(),
         };
-        // A value of a field's former type keeps the row as it is, until the whole variable is assigned.
-        let values: Option<Vec<Datum>> = (0..fields.len()).map(value).collect();
-        if let Some(values) = values {
-            *row = RowValue { fields: fields.clone(), values };
+        let fields: Fields = (0..declared.len()).map(field).collect();
+        self.fields = match *fields == **declared {
+            true => declared.clone(),
+            false => fields.with_collations(declared.collations()),
+        };
+    }
+}
+
+impl Slot<'_> {
+    fn declared(&self) -> Option<&DataType> {
+        self.altered.as_ref()?.declared.as_ref()
+    }
+
+    fn adopt(&mut self, followed: Altered) {
+        let ty = std::mem::replace(&mut self.ty, followed.ty);
+        let held = std::mem::replace(&mut self.held, followed.held);
+        self.altered.get_or_insert_with(|| Box::new(Altered { ty, held, declared: None })).declared =
+            followed.declared;
+    }
+
+    /// The type that a new value of the variable or of its `field` gets, if the present value has an earlier one.
+    pub(super) fn retyped(&self, field: Option<usize>) -> Option<&DataType> {
+        match (&self.ty, &self.held, field) {
+            (VariableType::Row(declared), Held::Row(Some(row)), Some(at))
+                if row.fields.row_type().is_none() =>
+            {
+                Some(&declared[at].1).filter(|ty| **ty != row.fields[at].1)
+            }
+            _ => self.declared(),
         }
     }
-    slot.ty = VariableType::Row(fields);
+
+    /// `true` if an assignment has to call [`Slot::forget_past`].
+    #[inline]
+    pub(super) fn has_past(&self) -> bool {
+        self.altered.is_some()
+            || matches!((&self.ty, &self.held), (VariableType::Row(declared), Held::Row(Some(row)))
+                if row.fields.row_type().is_none() && declared.row_type().is_some())
+    }
+
+    /// Notes that the variable or its `field` has got a value of its declared type.
+    #[cold]
+    pub(super) fn forget_past(&mut self, field: Option<usize>) {
+        if let Some(declared) = self.altered.take().and_then(|past| past.declared) {
+            self.ty = VariableType::Value(declared);
+        }
+        if let (VariableType::Row(declared), Held::Row(Some(row))) = (&self.ty, &mut self.held) {
+            row.take_types(declared, field);
+        }
+    }
 }

@@ -12,7 +12,9 @@ use super::variables::{Fields, Place, RowValue};
 
 impl Run<'_, '_> {
     /// Gives a row to the variables of INTO: to one record, or field by field.
-    pub(super) async fn put_row(&mut self, targets: &[Target], mut row: RowValue) -> Result<()> {
+    pub(super) async fn put_row(&mut self, targets: &[Target], row: RowValue) -> Result<()> {
+        self.follow_row_types()?;
+        let mut row = self.reshaped_row(row);
         if let [one] = targets {
             let (place, deeper) = self.frame.place_and_fields(one)?;
             if self.frame.is_row(place) {
@@ -24,7 +26,7 @@ impl Run<'_, '_> {
             let is_whole = place.field.is_none() && deeper.is_empty() && one.subscripts.is_empty();
             let is_row = |ty: &DataType| ty.base().is_composite() || *ty == DataType::Record;
             if is_whole
-                && let Some(ty @ DataType::User(_)) = self.frame.type_at(place)
+                && let Some(ty @ DataType::User(_)) = self.frame.declared_at(place)
                 && is_row(&ty)
                 && !matches!(&*row.fields, [(_, only)] if is_row(only))
             {
@@ -104,6 +106,7 @@ impl Run<'_, '_> {
 
     /// What an expression gives to an assignment. A record alone gives its row with the names of its fields.
     pub(super) async fn assigned(&mut self, sql: &Sql) -> Result<Assigned> {
+        self.follow_row_types()?;
         if let Some(slot) = self.frame.named_by(&sql.text)
             && let Some(row) = self.frame.row_at(slot)
         {
@@ -113,9 +116,10 @@ impl Run<'_, '_> {
                 Assigned::Row(row.clone())
             });
         }
-        let (value, ty) = self.value(sql).await?;
+        let planned = self.planned(sql, Usage::Expression)?;
+        let (value, ty) = self.value_by(&planned).await?;
         if let (Datum::Record(values), DataType::Record) = (&value, &ty)
-            && let Form::Value(planned) = &self.planned(sql, Usage::Expression)?.form
+            && let Form::Value(planned) = &planned.form
             && let Some(fields) = &planned.row
         {
             return Ok(Assigned::Row(RowValue { fields: fields.clone(), values: values.to_vec() }));
@@ -124,17 +128,25 @@ impl Run<'_, '_> {
     }
 
     pub(super) async fn give(&mut self, target: &Target, value: Assigned) -> Result<()> {
+        self.follow_row_types()?;
         let (place, fields) = self.frame.place_and_fields(target)?;
         if fields.is_empty() && target.subscripts.is_empty() {
             return self.put(place, value).await;
         }
-        Box::pin(self.give_part(place, fields, &target.subscripts, value.value())).await
+        if self.frame.slot(place.slot).retyped(place.field).is_some() {
+            let what = "assigning to a part of a value from before a field's change of type";
+            return Err(SqlError::unsupported(what).with_hint("Assign the whole variable first."));
+        }
+        self.partly_assigned = Some(place.slot);
+        let done = Box::pin(self.give_part(place, fields, &target.subscripts, value.value())).await;
+        self.partly_assigned = None;
+        done
     }
 
     pub(super) async fn put(&mut self, place: Place, value: Assigned) -> Result<()> {
         if !self.frame.is_row(place) {
             let (value, from) = value.value();
-            let to = self.frame.type_at(place).unwrap_or(DataType::Text);
+            let to = self.frame.declared_at(place).unwrap_or(DataType::Text);
             let value = self.convert(value, &from, &to).await?;
             return self.frame.set(place, value);
         }
@@ -155,7 +167,9 @@ impl Run<'_, '_> {
             Assigned::Value(Datum::Text(text), from)
                 if self.frame.slot(place.slot).ty != VariableType::Record =>
             {
-                let fields = self.frame.row_at(place.slot).map(|row| row.fields.clone()).unwrap_or_default();
+                let VariableType::Row(fields) = &self.frame.slot(place.slot).ty else {
+                    return Err(SqlError::internal("a variable with fields is a row or a record"));
+                };
                 let ty = DataType::record_of(
                     fields.iter().map(|(name, ty)| Field::new(&**name, ty.base())).collect(),
                 );
@@ -169,7 +183,7 @@ impl Run<'_, '_> {
                 return Err(SqlError::new(SqlState::DATATYPE_MISMATCH, message));
             }
         };
-        self.put_whole(place.slot, row).await
+        self.put_whole(place.slot, self.reshaped_row(row)).await
     }
 }
 

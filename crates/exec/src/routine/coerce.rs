@@ -11,7 +11,22 @@ use crate::eval::Row;
 impl Run<'_, '_> {
     /// A value as one of another type, as by an assignment.
     pub(super) async fn convert(&mut self, value: Datum, from: &DataType, to: &DataType) -> Result<Datum> {
-        if is_no_op(from, to) || value.is_null() && !to.is_domain() {
+        if value.is_null() && !to.is_domain() {
+            return Ok(value);
+        }
+        // Either type may be from before a change of its fields.
+        let mut reshaped = None;
+        if (from.holds_rows() || to.holds_rows()) && !from.is_identical(to) && !value.is_null() {
+            self.refresh();
+            let catalog = &self.host.statement().catalog;
+            catalog.check_fields_kept(to)?;
+            reshaped = catalog.reshaped(&value, from);
+        }
+        let (value, from) = match &mut reshaped {
+            Some((value, ty)) => (std::mem::take(value), &*ty),
+            None => (value, from),
+        };
+        if is_no_op(from, to) {
             return Ok(value);
         }
         let coercion = self.coercion(from, to)?;

@@ -73,7 +73,10 @@ impl Run<'_, '_> {
             .place(target)
             .ok()
             .filter(|_| target.subscripts.is_empty() && PLANNED_ASSIGNMENT.is_allowed())?;
-        let to = self.frame.type_at(place)?;
+        let to = self
+            .frame
+            .type_at(place)
+            .filter(|_| self.frame.slot(place.slot).retyped(place.field).is_none())?;
         if !is_no_op(&value.ty, &to) {
             let from = if value.is_literal { DataType::Unknown } else { value.ty.clone() };
             // The general way checks privileges, waits for calls, and reports errors.

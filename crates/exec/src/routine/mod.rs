@@ -216,7 +216,7 @@ async fn run(stmt: &Statement, routine: &Arc<Routine>, args: Vec<Datum>) -> Resu
     // The function has planned with the statement's schema changes, and its caller without them.
     let catalog = &host.statement().catalog;
     if !Arc::ptr_eq(catalog, &stmt.catalog) && rows.iter().flatten().any(|value| !value.is_null()) {
-        catalog.check_fields_kept(&stmt.catalog, &routine.result)?;
+        catalog.check_fields_kept(&routine.result)?;
     }
     Ok(rows)
 }

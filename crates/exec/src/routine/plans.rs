@@ -463,17 +463,24 @@ impl<'b> Run<'_, 'b> {
     #[inline]
     pub(super) fn planned<'s>(&mut self, sql: &'s Sql, usage: Usage) -> Result<Found<'s, Planned>> {
         self.refresh();
-        match sql
-            .kept
-            .find(|known: &Planned| self.has_basis(&known.basis) && self.frame.adopts(&known.layout))
-        {
+        match self.kept_plan(sql) {
             Some(known) => Ok(known),
             None => self.plan(sql, usage),
         }
     }
 
+    #[inline]
+    fn kept_plan<'s>(&mut self, sql: &'s Sql) -> Option<Found<'s, Planned>> {
+        sql.kept.find(|known: &Planned| self.has_basis(&known.basis) && self.frame.adopts(&known.layout))
+    }
+
     #[cold]
     fn plan<'s>(&mut self, sql: &'s Sql, usage: Usage) -> Result<Found<'s, Planned>> {
+        if self.reshape_variables()?
+            && let Some(known) = self.kept_plan(sql)
+        {
+            return Ok(known);
+        }
         let layout = self.frame.layout();
         let text: Arc<str> =
             if usage == Usage::Expression { format!("SELECT {}", sql.text).into() } else { sql.text.clone() };
@@ -552,9 +559,11 @@ impl<'b> Run<'_, 'b> {
         if let TypeName::TypeOf(path) = name
             && let Ok(place) = self.frame.place(&Target { path: path.clone(), subscripts: Vec::new() })
         {
-            let ty = match place.field {
-                None => self.frame.slot(place.slot).ty.clone(),
-                Some(_) => VariableType::Value(self.frame.type_at(place).unwrap_or(DataType::Text)),
+            let ty = match (place.field, &self.frame.slot(place.slot).ty) {
+                (Some(_), _) | (_, VariableType::Value(_)) => {
+                    VariableType::Value(self.frame.declared_at(place).unwrap_or(DataType::Text))
+                }
+                (None, ty) => ty.clone(),
             };
             return Ok((ty, self.frame.collation_at(place)));
         }

@@ -3,11 +3,11 @@
 use std::sync::Arc;
 
 use meridian_catalog::collation::DEFAULT;
-use meridian_catalog::{CatalogSnapshot, Returns};
+use meridian_catalog::{CatalogSnapshot, Returns, check_same_fields};
 use meridian_datum::cast::is_no_op;
 use meridian_datum::{DataType, Datum, Field, RecordValue, Result, SqlError, SqlState};
 use meridian_plan::routine::syntax::Sql;
-use meridian_plan::routine::unassigned;
+use meridian_plan::routine::{Routine, Variables, unassigned};
 
 use super::assign::Assigned;
 use super::is_void;
@@ -19,8 +19,12 @@ use super::variables::{Fields, Held, Place};
 impl Run<'_, '_> {
     /// The row of the parameters that go out, as they are now.
     pub(super) async fn outputs(&mut self) -> Result<Vec<Datum>> {
-        let value = |&slot: &usize| self.frame.value_at(Place { slot, field: None });
         let routine = self.routine.expect("only routines have parameters");
+        self.follow_row_types()?;
+        if self.may_hold_old_rows {
+            self.check_output_types(routine)?;
+        }
+        let value = |&slot: &usize| self.frame.value_at(Place { slot, field: None });
         Ok(match self.output_slots.as_slice() {
             // A function's only parameter is its result. The caller may have defined the columns of a `record`.
             [only] if routine.result == DataType::Record => {
@@ -36,6 +40,19 @@ impl Run<'_, '_> {
             }
             slots => slots.iter().map(value).collect(),
         })
+    }
+
+    /// Refuses output parameters whose rows have other fields than the caller's plan knows.
+    fn check_output_types(&self, routine: &Routine) -> Result<()> {
+        let declared = Variables::parameters_of(&routine.desc).filter(|p| p.mode.is_output());
+        for (p, &slot) in declared.zip(&self.output_slots) {
+            let place = Place { slot, field: None };
+            let own = self.frame.type_at(place).or_else(|| Some(self.frame.row_at(slot)?.fields.data_type()));
+            if let Some(own) = own.filter(|_| !self.frame.value_at(place).is_null()) {
+                check_same_fields(&p.ty, &own)?;
+            }
+        }
+        Ok(())
     }
 
     /// Charges rows of the result to the statement's memory.
@@ -104,6 +121,7 @@ impl Run<'_, '_> {
             if let Form::Value(value) = &planned.form
                 && value.calls == Calls::Nothing
                 && is_no_op(&value.ty, &routine.result)
+                && !value.ty.holds_rows()
             {
                 return Ok(vec![self.at_once(value)?]);
             }
@@ -181,6 +199,9 @@ impl Run<'_, '_> {
         }
         check_types(&rows.fields, &wanted, "structure of query does not match function result type")?;
         for (at, ((_, from), to)) in rows.fields.iter().zip(&wanted).enumerate() {
+            if from.holds_rows() && rows.rows.iter().any(|row| !row[at].is_null()) {
+                check_same_fields(to, from)?;
+            }
             // The caller relies on the domains, lengths and precisions of the columns, as when it stores the rows.
             let base = to.base();
             let needs_check = to.is_domain() && from != to && !to.is_commit_timestamp();

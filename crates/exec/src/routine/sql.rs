@@ -184,7 +184,7 @@ impl<'h, 'b> Run<'h, 'b> {
         mut values: Vec<Datum>,
         wanted: Wanted,
     ) -> Result<Rows> {
-        self.refresh();
+        self.reshape_parameters(&mut values, &mut types)?;
         let command: Arc<str> = self.profile.body_rules.conforming(command)?.into();
         let variables = self.transition_tables(&mut types, &mut values);
         if let Some(known) = self.known_command(kept, &command, &variables, &types) {
@@ -199,6 +199,7 @@ impl<'h, 'b> Run<'h, 'b> {
         let mut last = None;
         // Each is planned after those before it have run, because they may create what it names.
         for statement in statements {
+            self.reshape_parameters(&mut values, &mut types)?;
             let mut query = self.plan_query(&command, statement, &variables, &types)?;
             query.is_dynamic = true;
             if is_alone {
@@ -272,12 +273,17 @@ impl<'h, 'b> Run<'h, 'b> {
     /// The value of an expression, and its type.
     pub(super) async fn value(&mut self, sql: &Sql) -> Result<(Datum, DataType)> {
         let planned = self.planned(sql, Usage::Expression)?;
+        self.value_by(&planned).await
+    }
+
+    /// The same by a plan that has just been found.
+    pub(super) async fn value_by(&mut self, planned: &Planned) -> Result<(Datum, DataType)> {
         match &planned.form {
             Form::Value(value) if value.calls == Calls::Nothing => {
                 Ok((self.at_once(value)?, value.ty.clone()))
             }
             Form::Value(value) => Ok((self.computed(value).await?, value.ty.clone())),
-            Form::Statement(query) => self.queried(&planned, query).await,
+            Form::Statement(query) => self.queried(planned, query).await,
         }
     }
 

@@ -1,9 +1,10 @@
 //! What the statements of a body do.
 
 use std::cmp::Ordering;
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 
 use futures::future::BoxFuture;
+use meridian_catalog::CatalogSnapshot;
 use meridian_datum::{DataType, Datum, Result, SqlError, SqlState};
 use meridian_plan::VariableType;
 use meridian_plan::routine::syntax::{
@@ -30,6 +31,12 @@ pub struct Run<'h, 'b> {
     pub(super) host: &'h mut dyn Host,
     pub(super) routine: Option<&'b Routine>,
     pub(super) frame: Frame<'b>,
+    /// The catalog whose row types the variables have.
+    pub(super) followed: Weak<CatalogSnapshot>,
+    /// The run has met more than one catalog, so the rows of a loop or of USING may have earlier fields.
+    pub(super) may_hold_old_rows: bool,
+    /// The slot of the variable whose subscripts are being computed for an assignment.
+    pub(super) partly_assigned: Option<usize>,
     /// The slots of the parameters that go out.
     pub(super) output_slots: Vec<usize>,
     /// The fields of the row that a trigger's function returns.
@@ -84,6 +91,9 @@ pub(super) enum Flow {
 impl<'h, 'b> Run<'h, 'b> {
     pub(super) fn new(host: &'h mut dyn Host, routine: Option<&'b Routine>, coercions: &'b Kept) -> Self {
         Run {
+            followed: Arc::downgrade(&host.statement().catalog),
+            may_hold_old_rows: false,
+            partly_assigned: None,
             profile: present_profile(host),
             compared: None,
             is_stale: false,
@@ -317,9 +327,7 @@ impl<'h, 'b> Run<'h, 'b> {
         self.is_error_placed = false;
         // Its cursor was opened after the mark.
         self.open_query = None;
-        let catalog = self.catalog_of_rows();
         self.host.undo().await?;
-        self.follow_row_types(catalog);
         self.is_stale = true;
         self.frame.enter("");
         for (name, value) in [("sqlstate", error.state.code()), ("sqlerrm", &*error.message)] {
@@ -335,6 +343,7 @@ impl<'h, 'b> Run<'h, 'b> {
     async fn declare(&mut self, d: &'b meridian_plan::routine::syntax::Declaration) -> Result<()> {
         match &d.what {
             Declared::Variable { ty, collation, is_constant, not_null, value } => {
+                self.follow_row_types()?;
                 let (ty, of_type) = self.declared(ty, &d.kept)?;
                 let first = match value {
                     Some(value) => Some(self.assigned(value).await?),
@@ -349,6 +358,7 @@ impl<'h, 'b> Run<'h, 'b> {
                 let collation = collation.as_ref().map(|name| self.collation(name)).transpose()?.or(of_type);
                 self.frame.declare(Slot { collation, ..Slot::new(&d.name, ty) });
                 if let Some(first) = first {
+                    self.follow_row_types()?;
                     let slot = self.frame.find(&d.name).expect("just declared");
                     self.put(Place { slot, field: None }, first).await?;
                 }
@@ -567,9 +577,7 @@ impl<'h, 'b> Run<'h, 'b> {
         {
             self.check_outputs(sql)?;
         }
-        let catalog = self.catalog_of_rows();
         let rows = self.source(source, wanted).await?;
-        self.follow_row_types(catalog);
         self.row_count = rows.affected.max(rows.rows.len() as u64);
         let sets_found = !is_dynamic && (is_perform || !rows.are_of_utility());
         let Some(into) = into else {

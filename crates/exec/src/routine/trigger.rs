@@ -292,6 +292,7 @@ impl<'b> Run<'_, 'b> {
         let Some(sql) = value else {
             return Err(SqlError::new(SqlState::SYNTAX_ERROR, "missing expression of RETURN"));
         };
+        self.follow_row_types()?;
         let named = self.frame.named_by(&sql.text);
         if named.is_some_and(|slot| self.frame.slot(slot).is_absent) {
             return Ok(Vec::new());

@@ -9,6 +9,7 @@ pub(super) use meridian_plan::routine::Fields;
 use meridian_plan::routine::syntax::{Declaration, Target};
 use meridian_plan::routine::{RecordVariable, Variable, VariableRow, Variables, labelled_row, unassigned};
 
+use super::altered::Altered;
 use crate::eval::Columns;
 
 /// A row that a variable holds.
@@ -40,6 +41,16 @@ pub(super) enum Held {
     Alias(usize),
 }
 
+impl Held {
+    fn heap_size(&self) -> usize {
+        match self {
+            Held::Value(value) => value.heap_size(),
+            Held::Row(row) => row.iter().flat_map(|row| &row.values).map(Datum::heap_size).sum(),
+            Held::Alias(_) => 0,
+        }
+    }
+}
+
 /// A string that is appended to. It becomes a datum only when it is read.
 #[derive(Debug)]
 pub(super) struct Growing {
@@ -63,6 +74,8 @@ pub(super) struct Slot<'b> {
     pub(super) cursor: Option<&'b Declaration>,
     /// The collation that its declaration gives a value.
     pub(super) collation: Option<u32>,
+    /// Set while the variable holds a value from before a change of its row type.
+    pub(super) altered: Option<Box<Altered>>,
 }
 
 /// Variables that were declared together.
@@ -170,6 +183,7 @@ impl<'b> Slot<'b> {
             is_absent: false,
             cursor: None,
             collation: None,
+            altered: None,
         }
     }
 
@@ -193,6 +207,7 @@ impl<'b> Slot<'b> {
             not_null: false,
             cursor: None,
             collation: None,
+            altered: None,
         }
     }
 
@@ -227,12 +242,10 @@ impl<'b> Frame<'b> {
 
     /// The size of all values.
     pub(super) fn heap_size(&self) -> usize {
-        let size = |slot: &Slot<'_>| match &slot.held {
-            Held::Value(value) => {
-                value.heap_size() + slot.growing.as_ref().map_or(0, |growing| growing.text.len())
-            }
-            Held::Row(row) => row.iter().flat_map(|row| &row.values).map(Datum::heap_size).sum(),
-            Held::Alias(_) => 0,
+        let size = |slot: &Slot<'_>| {
+            slot.held.heap_size()
+                + slot.growing.as_ref().map_or(0, |growing| growing.text.len())
+                + slot.altered.as_ref().map_or(0, |past| past.held.heap_size())
         };
         self.slots.iter().map(size).sum()
     }
@@ -306,14 +319,14 @@ impl<'b> Frame<'b> {
         self.declare(Slot::value("found", DataType::Bool, Datum::Bool(false)));
     }
 
-    /// `true` if the body has declared a variable of a row type.
-    pub(super) fn has_row_variables(&self) -> bool {
-        self.slots.iter().skip(self.found.unwrap_or(0)).any(|slot| matches!(slot.ty, VariableType::Row(_)))
+    /// The number of slots.
+    pub(super) fn len(&self) -> usize {
+        self.slots.len()
     }
 
-    /// Changes the variables that the body has declared. The parameters keep the types that the caller expects.
-    pub(super) fn change_declared(&mut self, change: impl FnMut(&mut Slot<'b>)) {
-        self.slots.iter_mut().skip(self.found.unwrap_or(0)).for_each(change);
+    /// Changes a variable, which may get another type.
+    pub(super) fn change(&mut self, at: usize, change: impl FnOnce(&mut Slot<'b>)) {
+        change(&mut self.slots[at]);
         self.layout = None;
     }
 
@@ -415,6 +428,11 @@ impl<'b> Frame<'b> {
         }
     }
 
+    /// The type that a new value of a place gets. It is [`Frame::type_at`] unless a field was retyped under the old value.
+    pub(super) fn declared_at(&self, place: Place) -> Option<DataType> {
+        self.slots[place.slot].retyped(place.field).cloned().or_else(|| self.type_at(place))
+    }
+
     /// The collation of the value at a place, if a declaration or a row has given it one.
     pub(super) fn collation_at(&self, place: Place) -> Option<u32> {
         match place.field {
@@ -442,8 +460,12 @@ impl<'b> Frame<'b> {
         }
     }
 
-    /// The array at a place, to be changed there. It is copied if others share it. `None` for NULL and for a constant.
+    /// The array at a place, to be changed there. It is copied if others share it. `None` for NULL, for a constant,
+    /// and for a variable with a past, which only [`Frame::set`] ends.
     pub(super) fn array_mut(&mut self, place: Place) -> Option<&mut ArrayValue> {
+        if self.slots[place.slot].altered.is_some() {
+            return None;
+        }
         let slot = &mut self.slots[place.slot];
         let value = match (&mut slot.held, place.field) {
             (Held::Value(value), _) => value,
@@ -480,7 +502,7 @@ impl<'b> Frame<'b> {
         place.field.is_none() && matches!(self.slots[place.slot].held, Held::Row(_))
     }
 
-    /// Gives a place a value of its type.
+    /// Gives a place a value of its [declared type](Frame::declared_at).
     pub(super) fn set(&mut self, place: Place, value: Datum) -> Result<()> {
         let slot = &mut self.slots[place.slot];
         slot.check_assignment(place.field.is_none() && value.is_null())?;
@@ -492,6 +514,9 @@ impl<'b> Frame<'b> {
         slot.growing = None;
         if std::mem::take(&mut slot.is_absent) {
             self.layout = None;
+        }
+        if slot.has_past() {
+            self.change(place.slot, |slot| slot.forget_past(place.field));
         }
         Ok(())
     }
@@ -515,7 +540,7 @@ impl<'b> Frame<'b> {
         if std::mem::take(&mut slot.is_absent) || !has_same_fields {
             self.layout = None;
         }
-        slot.held = Held::Row(Some(row));
+        (slot.held, slot.altered) = (Held::Row(Some(row)), None);
     }
 
     /// Makes a row NULL.
@@ -523,7 +548,7 @@ impl<'b> Frame<'b> {
         if let Slot { held: Held::Row(Some(row)), is_absent, .. } = &mut self.slots[slot] {
             row.values.fill(Datum::Null);
             *is_absent = true;
-            self.layout = None;
+            self.change(slot, |slot| slot.forget_past(None));
         }
     }
 
@@ -584,7 +609,7 @@ impl<'b> Frame<'b> {
                         places.push(Place { slot: self.behind_alias(at), field: None });
                         values.push(Variable {
                             name: Arc::from(&*slot.name),
-                            ty: slot.data_type(),
+                            ty: held.data_type(),
                             is_bare,
                             collation,
                         })

@@ -85,7 +85,10 @@ impl PartialEq for Fields {
         (Arc::ptr_eq(&self.list, &other.list)
             || self.len() == other.len() && self.iter().zip(other.iter()).all(is_same))
             && self.collations == other.collations
-            && self.row_type.as_ref().map(DataType::oid) == other.row_type.as_ref().map(DataType::oid)
+            && match (&self.row_type, &other.row_type) {
+                (Some(own), Some(other)) => own.is_identical(other),
+                (own, other) => own.is_none() && other.is_none(),
+            }
     }
 }
 

@@ -80,6 +80,7 @@ fn described(value: &Datum, collations: &Datum) -> Datum {
                 name: known.get(at).map_or_else(|| format!("f{}", at + 1), |field| field.name.clone()),
                 ty: ty.into_owned(),
                 collation: if let Datum::Int(oid) = collation { Some(*oid as u32) } else { None },
+                number: 0,
             });
             let values = each().map(|((value, _), collations)| described(value, collations)).collect();
             Datum::Record(RecordValue::of_type(values, DataType::record_of(fields.collect())))

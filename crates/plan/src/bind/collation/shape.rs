@@ -100,7 +100,7 @@ impl Binder<'_> {
     pub(in crate::bind) fn field_of(&self, name: &str, value: &Expr) -> Field {
         let derived = self.has_collations().then(|| self.derive(value).ok()).flatten();
         let collation = derived.filter(|own| *own != USUAL).and_then(Derived::oid);
-        Field { name: name.to_owned(), ty: value.ty().of_values(), collation }
+        Field { collation, ..Field::new(name, value.ty().of_values()) }
     }
 
     /// The fields of `ROW(...)`, or of a column that it fills, with their collations.

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use meridian_catalog::{
     ColumnId, CompositeDesc, Object, ObjectId, Part, TableId, TableRef, TypeDesc, TypeKind, quote_ident,
 };
-use meridian_datum::{DataType, Field, Result, SqlError, SqlState, UserKind, UserType};
+use meridian_datum::{DataType, Field, Result, SqlError, SqlState};
 use meridian_types::Gate;
 
 use super::DdlBinder;
@@ -32,15 +32,7 @@ fn without_field(comments: &BTreeMap<Part, String>, dropped: u32) -> BTreeMap<Pa
 
 /// A composite type without some fields. A rewrite checks the new rows against it.
 fn narrowed(ty: &DataType, is_dropped: &dyn Fn(&Field) -> bool) -> DataType {
-    let DataType::User(user) = ty else { return ty.clone() };
-    let kept = ty.fields().iter().filter(|field| !is_dropped(field)).cloned().collect();
-    DataType::User(Arc::new(UserType {
-        oid: user.oid,
-        array_oid: user.array_oid,
-        name: user.name.clone(),
-        sql_name: user.sql_name.clone(),
-        kind: UserKind::Composite(kept),
-    }))
+    ty.with_fields(ty.fields().iter().filter(|field| !is_dropped(field)).cloned().collect())
 }
 
 impl DdlBinder<'_> {

@@ -93,7 +93,6 @@ impl Session {
         }
         let mut params = Vec::with_capacity(args.len());
         let mut arguments = None;
-        let before = (calls == ArgumentCalls::Write).then(|| self.snapshot());
         if !args.is_empty() {
             let had_run = self.txn.attempt.has_run;
             let had_kv = self.txn.attempt.kv.is_some();
@@ -133,9 +132,9 @@ impl Session {
             }
         }
         // The arguments may have changed the schema.
-        if let Some(before) = before.filter(|_| !self.is_current(&plan)) {
+        if calls == ArgumentCalls::Write && !self.is_current(&plan) {
             for (ty, _) in wanted.iter().zip(&params).filter(|(_, value)| !value.is_null()) {
-                self.snapshot().check_fields_kept(&before, ty)?;
+                self.snapshot().check_fields_kept(ty)?;
             }
             plan = match explain.zip(prepared.parsed.as_ref()) {
                 Some((explain, parsed)) => Arc::new(self.plan(&Arc::new(explain.of(parsed)?), &wanted)?),

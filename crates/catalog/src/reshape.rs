@@ -1,0 +1,137 @@
+//! Rows that outlive a change of their type, as those in the variables of a migration do.
+//!
+//! A value has its fields by position, and its [`DataType`] describes them as they were when it was made. Types with one
+//! oid are equal all the same. So a value that passes to a plan of another snapshot is either reshaped or refused.
+
+use std::sync::Arc;
+
+use meridian_datum::cast::is_no_op;
+use meridian_datum::{DataType, Datum, Field, RecordValue, SqlError, UserType};
+
+use crate::snapshot::CatalogSnapshot;
+
+fn is_anonymous(ty: &DataType) -> bool {
+    ty.oid() == DataType::Record.oid()
+}
+
+fn beneath_domains(ty: &DataType) -> &DataType {
+    match ty {
+        DataType::User(user) => user.base().map_or(ty, beneath_domains),
+        _ => ty,
+    }
+}
+
+/// The position in `old` of the field that another version of the type has at `at`.
+fn source(old: &DataType, at: usize, field: &Field) -> Option<usize> {
+    if is_anonymous(old) || old.is_system_row() {
+        return Some(at);
+    }
+    old.fields().iter().position(|was| was.number == field.number)
+}
+
+/// A value of `old` with the fields of `new`. Those that `old` lacks are NULL.
+fn moved(value: &Datum, old: &DataType, new: &DataType) -> Datum {
+    match (value, beneath_domains(old), beneath_domains(new)) {
+        _ if !old.holds_rows() => value.clone(),
+        (Datum::Array(rows), DataType::Array(old), DataType::Array(new)) => {
+            Datum::Array(Arc::new(rows.mapped(new.of_values(), |row| moved(row, old, new))))
+        }
+        (Datum::Record(row), old, new) => {
+            let value = |(at, field): (usize, &Field)| {
+                let at = source(old, at, field)?;
+                Some(moved(row.get(at)?, &old.fields()[at].ty, &field.ty))
+            };
+            let values = new.fields().iter().enumerate().map(value).map(Option::unwrap_or_default).collect();
+            Datum::Record(RecordValue::of_type(values, new.clone()))
+        }
+        _ => value.clone(),
+    }
+}
+
+/// The named row type within `ty` that has gained, lost or retyped a field in `other`.
+fn changed_row<'t>(ty: &'t DataType, other: &DataType) -> Option<&'t UserType> {
+    match (beneath_domains(ty), beneath_domains(other)) {
+        (DataType::Array(own), DataType::Array(other)) => changed_row(own, other),
+        (own @ DataType::User(user), other) if own.is_composite() => {
+            let pairs = || own.fields().iter().zip(other.fields());
+            let is_kept = own.oid() == other.oid()
+                && own.fields().len() == other.fields().len()
+                && pairs()
+                    .all(|(a, b)| a.number == b.number && a.ty.without_modifier() == b.ty.without_modifier());
+            if !is_kept && !is_anonymous(own) {
+                return Some(user);
+            }
+            pairs().find_map(|(a, b)| changed_row(&a.ty, &b.ty))
+        }
+        _ => None,
+    }
+}
+
+/// Checks that values can pass as they are between two versions of a type.
+///
+/// # Errors
+/// 0A000 if a field within the type was added, dropped or retyped.
+pub fn check_same_fields(ty: &DataType, other: &DataType) -> Result<(), SqlError> {
+    let Some(changed) = changed_row(ty, other) else { return Ok(()) };
+    let what = format!("passing a row of type {} across a change of its fields", changed.sql_name);
+    Err(SqlError::unsupported(what).with_hint("Change the type in a statement of its own."))
+}
+
+impl CatalogSnapshot {
+    /// This snapshot's version of a type that holds rows. A type that it lacks stays as it is.
+    pub fn present_type(&self, ty: &DataType) -> DataType {
+        match ty {
+            _ if !ty.holds_rows() => ty.clone(),
+            DataType::Array(element) => DataType::array(self.present_type(element)),
+            _ if is_anonymous(ty) => {
+                let present = |field: &Field| Field { ty: self.present_type(&field.ty), ..field.clone() };
+                ty.with_fields(ty.fields().iter().map(present).collect())
+            }
+            _ => self.user_type(ty.oid()).unwrap_or_else(|| ty.clone()),
+        }
+    }
+
+    /// The type of [reshaped](Self::reshaped) values of `old`.
+    fn reshaped_type(&self, old: &DataType) -> DataType {
+        let present = self.present_type(old);
+        match old {
+            _ if !old.holds_rows() => present,
+            DataType::Array(element) => DataType::array(self.reshaped_type(element)),
+            _ if old.is_domain() => {
+                let base = self.reshaped_type(beneath_domains(old));
+                if base == *beneath_domains(&present) { present } else { base }
+            }
+            _ => {
+                let kept = |(at, field): (usize, &Field)| {
+                    let own = source(old, at, field).map(|at| self.reshaped_type(&old.fields()[at].ty));
+                    let ty = own.filter(|own| !is_no_op(own, &field.ty)).unwrap_or_else(|| field.ty.clone());
+                    Field { ty, ..field.clone() }
+                };
+                let fields: Vec<Field> = present.fields().iter().enumerate().map(kept).collect();
+                if fields == present.fields() { present } else { DataType::record_of(fields) }
+            }
+        }
+    }
+
+    /// A value with the fields that its rows have in this snapshot, and its type. `None` if it has them already.
+    ///
+    /// A retyped field keeps its value and its type, because no cast need exist. Its row then has no named type, and is
+    /// converted like a `ROW(...)` where one is wanted.
+    pub fn reshaped(&self, value: &Datum, ty: &DataType) -> Option<(Datum, DataType)> {
+        let present =
+            ty.holds_rows().then(|| self.present_type(ty)).filter(|present| !present.is_identical(ty))?;
+        if value.is_null() {
+            return Some((Datum::Null, present));
+        }
+        let new = self.reshaped_type(ty);
+        Some((moved(value, ty, &new), new))
+    }
+
+    /// Checks that values of `ty`, a type of another snapshot, can pass as they are between the plans of the two.
+    ///
+    /// # Errors
+    /// As [`check_same_fields`].
+    pub fn check_fields_kept(&self, ty: &DataType) -> Result<(), SqlError> {
+        check_same_fields(ty, &self.present_type(ty))
+    }
+}
