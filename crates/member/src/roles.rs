@@ -7,7 +7,7 @@ use meridian_catalog::{CatalogStore, ROOT};
 use meridian_keys::SystemKey;
 use meridian_keys::large_object::{Section, Space};
 use meridian_kv::Gateway;
-use meridian_kv_api::{Kv, KvError, Locking, ReadBound, ReadOnlyOptions, ScanRequest};
+use meridian_kv_api::{Kv, KvError, Locking, ReadBound, ReadOnlyOptions, first_rows, scan_all};
 use meridian_node::Node;
 use meridian_session::ClusterSettings;
 use meridian_site::RoleHost;
@@ -40,31 +40,20 @@ impl RoleHost for Host {
         let options = ReadOnlyOptions { bound: ReadBound::Strong, single_operation: false };
         let txn = self.gateway.ungated().begin_read_only(options);
         let catalog = CatalogStore::load(&*txn).await.map_err(kv_error)?;
-        let request = ScanRequest {
-            span: SystemKey::roles(),
-            reverse: false,
-            limit: usize::MAX,
-            locking: Locking::PLAIN,
-        };
-        let role = txn.scan(request).await?.rows.into_iter().find_map(|(key, _)| {
-            match SystemKey::decode(key.as_bytes()) {
-                Ok(SystemKey::Role(name)) if name != ROOT => Some(format!("the role {name}")),
-                _ => None,
-            }
-        });
+        let role =
+            scan_all(&*txn, SystemKey::roles(), Locking::PLAIN).await?.into_iter().find_map(|(key, _)| {
+                match SystemKey::decode(key.as_bytes()) {
+                    Ok(SystemKey::Role(name)) if name != ROOT => Some(format!("the role {name}")),
+                    _ => None,
+                }
+            });
         let database =
             catalog.databases().find(|database| !FIRST_DATABASES.contains(&database.name.as_str()));
         let mut large_objects = None;
         for id in catalog.databases().map(|database| database.id.0).collect::<Vec<_>>() {
-            let mut rest = Some(Space::of(id).section(Section::Heads));
-            while let Some(span) = rest.take() {
-                let request = ScanRequest { span, reverse: false, limit: 1, locking: Locking::PLAIN };
-                let page = txn.scan(request).await?;
-                if page.rows.is_empty() {
-                    rest = page.resume;
-                } else {
-                    large_objects = Some("large objects".to_owned());
-                }
+            let heads = Space::of(id).section(Section::Heads);
+            if !first_rows(&*txn, heads, 1, Locking::PLAIN).await?.rows.is_empty() {
+                large_objects = Some("large objects".to_owned());
             }
         }
         let found = [

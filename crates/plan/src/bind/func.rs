@@ -13,6 +13,7 @@ use super::arguments::{Named, has_parameters, in_order};
 use super::expr::{Cx, position};
 use super::extension::{extension_filling, extension_of_rows, is_overloaded_by_citext};
 use super::json::makes_json;
+use super::key_word_calls::{is_key_word, is_only_syntax};
 use super::text::Choice;
 use super::{At, Binder, Resolver, function_names, name_of, pos, position_of};
 use crate::expr::Expr;
@@ -39,7 +40,8 @@ fn no_such_function(parts: &[String], at: u32) -> SqlError {
 /// A call with its name resolved.
 pub(super) struct CallSyntax<'f> {
     pub(super) name: String,
-    /// What a user's function would be called: with `pg_catalog` in front, if that was written, so that none is found.
+    /// What a user's function would be called: with `pg_catalog` in front, if that was written or the name is a
+    /// key word, so that none is found.
     pub(super) written: String,
     pub(super) args: Vec<&'f ast::Expr>,
     pub(super) star: bool,
@@ -62,13 +64,6 @@ impl CallSyntax<'_> {
     pub(super) fn name_of_argument(&self, at: usize) -> Option<String> {
         self.names.get(at).cloned().flatten()
     }
-}
-
-/// `true` for the key words that are bound like calls, although PostgreSQL has no functions of their names.
-pub(super) fn is_call_syntax(name: &str) -> bool {
-    let is_function = matches!(name, "current_user" | "session_user" | "current_schema");
-    super::expr::is_value_keyword(name) && !is_function
-        || matches!(name, "coalesce" | "nullif" | "greatest" | "least")
 }
 
 /// `ROW(...)`, which is syntax and no name that can be quoted.
@@ -174,11 +169,7 @@ impl Binder<'_> {
         if let Some(over) = call.over {
             return self.window_function(&call, over, cx);
         }
-        // In quotes, a key word such as COALESCE is an ordinary name.
-        let is_quoted =
-            f.name.0.last().and_then(|part| part.as_ident()).is_some_and(|i| i.quote_style.is_some());
-        let is_users_name = is_quoted && is_users(self);
-        if call.name == "grouping" && !is_users_name {
+        if call.name == "grouping" && !is_users(self) {
             return self.grouping(&call, cx);
         }
         if self.names_aggregate(&call.written) {
@@ -240,8 +231,7 @@ impl Binder<'_> {
         {
             *value = row;
         }
-        if is_users_name
-            && is_call_syntax(&call.name)
+        if is_only_syntax(&call.name)
             && let Some(e) = self.routine_call(&call, &args)?
         {
             return Ok(e);
@@ -632,7 +622,10 @@ pub(super) fn call_with_names<'f>(
         return Err(SqlError::unsupported("IGNORE NULLS").at(at));
     }
     let mut call = CallSyntax {
-        written: if parts.len() == 2 && parts[0] == "pg_catalog" { parts.join(".") } else { name.clone() },
+        written: match parts.len() == 2 && parts[0] == "pg_catalog" || is_key_word(&f.name) {
+            true => format!("pg_catalog.{name}"),
+            false => name.clone(),
+        },
         name,
         args: Vec::new(),
         names: Vec::new(),

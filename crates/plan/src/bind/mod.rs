@@ -72,6 +72,7 @@ mod insert;
 mod interval;
 mod join;
 mod json;
+mod key_word_calls;
 mod large_object;
 mod literal;
 mod load;

@@ -19,7 +19,7 @@ impl Resolver<'_> {
     /// Stored SQL names users' functions by id, so a plain name there means the built-in one.
     pub(super) fn gives_way(&self, name: &str, args: &[DataType]) -> bool {
         let is_newer = || is_newer_than_15(name, args) && !self.ctx.postgres_version().is_18();
-        self.stored.is_none() && (is_newer() || super::func::is_call_syntax(name))
+        self.stored.is_none() && (is_newer() || super::key_word_calls::is_only_syntax(name))
     }
 }
 

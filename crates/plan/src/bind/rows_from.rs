@@ -70,7 +70,7 @@ impl Binder<'_> {
             }
             let list = plain.as_ref().or(own.as_ref()).or(shared);
             let (function, args, outputs) = self.function_columns(
-                &call.name,
+                &call.written,
                 (&call.args, &call.names, call.variadic),
                 list,
                 cx,

@@ -127,6 +127,7 @@ impl Binder<'_> {
         // Older nodes find no marked name here, so CREATE must not read one back before the gate opens.
         let function = match function.strip_prefix(meridian_catalog::FUNCTION_MARK) {
             Some(own) if self.ctx.snapshot.has(meridian_types::Gate::Sql6) => own.to_owned(),
+            _ if super::key_word_calls::is_key_word(name) => format!("pg_catalog.{function}"),
             _ => function,
         };
         let mut names = Vec::with_capacity(args.len());

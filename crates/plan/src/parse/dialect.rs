@@ -251,7 +251,9 @@ impl Dialect for Postgres {
             Token::Word(w) if w.value == ROLLUP => Some(grouping_parts(parser).map(Expr::Rollup)),
             Token::Word(w) if w.value == CUBE => Some(grouping_parts(parser).map(Expr::Cube)),
             Token::Word(w) if w.keyword == Keyword::COLLATION && is_keyword(second, Keyword::FOR) => {
-                let name = vec![Ident::with_span(first.span, "pg_collation_for")];
+                let name = ["pg_catalog", "pg_collation_for"]
+                    .map(|part| Ident::with_span(first.span, part))
+                    .to_vec();
                 parser.advance_token();
                 parser.advance_token();
                 Some(parser.parse_function(name.into()))

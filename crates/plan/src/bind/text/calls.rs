@@ -9,6 +9,7 @@ use super::expr::is_star;
 use super::node::{Key, Node, Over, Piece, Window};
 use crate::bind::extension::{is_overloaded_by_citext, stored_overload};
 use crate::bind::func::{CallSyntax, call_with_names, is_row_constructor};
+use crate::bind::key_word_calls::{conditional_word, is_key_word};
 use crate::bind::literal::literal_type;
 use crate::bind::name_of;
 use crate::parse::exclusion;
@@ -58,21 +59,14 @@ impl<'q> Writer<'_, 'q> {
         if matches!(f.args, ast::FunctionArguments::None) {
             return Ok(Node::KeyWord(call.name.to_uppercase()));
         }
-        if let Some((name, mut args)) =
-            self.user_call(&call.written, &call.args, &call.names, call.variadic)?
+        if !is_key_word(&f.name)
+            && let Some((name, mut args)) =
+                self.user_call(&call.written, &call.args, &call.names, call.variadic)?
         {
             let variadic = call.variadic || self.gather(&call.written, &call.args, &call.names, &mut args);
             return Ok(Node::Call { name, args, variadic });
         }
-        let conditional = match call.name.as_str() {
-            "coalesce" => Some("COALESCE"),
-            "greatest" => Some("GREATEST"),
-            "least" => Some("LEAST"),
-            "nullif" => Some("NULLIF"),
-            "grouping" => Some("GROUPING"),
-            _ => None,
-        };
-        if let Some(name) = conditional {
+        if let Some(name) = conditional_word(&call.name) {
             let ty = self.ty(whole).without_modifier();
             let types = match call.args.as_slice() {
                 [l, r] if name == "NULLIF" => return self.null_if(l, r, ty),

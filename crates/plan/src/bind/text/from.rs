@@ -10,6 +10,7 @@ use super::{Choice, Writer};
 use crate::bind::arguments::{in_order, without_variadic};
 use crate::bind::from::alias_of;
 use crate::bind::join::constraint_of;
+use crate::bind::key_word_calls::conditional_word;
 use crate::bind::scope::FromScope;
 use crate::bind::{name_of, names_of, position_of};
 use crate::parse::markers::{defined_column, is_rows_from, join_alias};
@@ -316,6 +317,11 @@ impl<'q> Writer<'_, 'q> {
             self.text(")");
         } else if self.unnests_apart() {
             self.rows_from_arrays(&args)?;
+        } else if let Some(name) =
+            conditional_word(&function).filter(|_| self.choices.routine(&written).is_none())
+        {
+            let args = self.taken_arguments(&function, &args)?;
+            self.node(&Node::Conditional { name, args }, true)?;
         } else {
             let (name, args, variadic) = match self.user_call(&written, &args, &names, variadic)? {
                 Some((name, mut nodes)) => {
