@@ -8,6 +8,8 @@ use std::sync::Arc;
 use meridian_datum::cast::is_no_op;
 use meridian_datum::{DataType, Datum, Field, RecordValue, SqlError, UserType};
 
+use crate::ids::{ObjectId, TableId};
+use crate::object::{Object, TypeKind};
 use crate::snapshot::CatalogSnapshot;
 
 fn is_anonymous(ty: &DataType) -> bool {
@@ -125,6 +127,25 @@ impl CatalogSnapshot {
         }
         let new = self.reshaped_type(ty);
         Some((moved(value, ty, &new), new))
+    }
+
+    /// `true` if a field within `ty` came with a change that was undone. The next new field gets its number.
+    pub fn has_undone_field(&self, ty: &DataType) -> bool {
+        let row = match beneath_domains(ty) {
+            DataType::Array(element) => return self.has_undone_field(element),
+            row => row,
+        };
+        let next = match self.object(ObjectId(row.oid())) {
+            Some(Object::Type(desc)) => match &desc.kind {
+                TypeKind::Composite(own) => Some((own.fields.len() + own.dropped.len() + 1) as u32),
+                _ => None,
+            },
+            Some(Object::View(view)) => Some(view.columns.len() as u32 + 1),
+            _ => self.table(TableId(row.oid())).map(|table| table.next_column),
+        };
+        row.fields()
+            .iter()
+            .any(|field| next.is_some_and(|next| field.number >= next) || self.has_undone_field(&field.ty))
     }
 
     /// Checks that values of `ty`, a type of another snapshot, can pass as they are between the plans of the two.

@@ -9,9 +9,10 @@ use std::sync::Arc;
 use meridian_catalog::CatalogSnapshot;
 use meridian_datum::{DataType, Datum, Field, RecordValue, Result, SqlError};
 use meridian_plan::VariableType;
+use meridian_plan::routine::syntax::Target;
 
 use super::steps::Run;
-use super::variables::{Fields, Held, RowValue, Slot};
+use super::variables::{Fields, Held, Place, RowValue, Slot};
 
 /// The past of a variable that has followed its type and was not assigned since.
 #[derive(Debug)]
@@ -44,7 +45,7 @@ impl Run<'_, '_> {
             if self.partly_assigned == Some(at) {
                 return Err(SqlError::unsupported("changing a variable's row type within its subscripts"));
             }
-            self.frame.change(at, |slot| slot.adopt(followed));
+            self.frame.change(at, |slot| slot.adopt(followed, catalog));
             has_changed = true;
         }
         self.may_hold_old_rows |= has_changed || !std::ptr::eq(self.followed.as_ptr(), Arc::as_ptr(catalog));
@@ -65,26 +66,49 @@ impl Run<'_, '_> {
 
     /// Reshapes a row of a named type. The fields of other rows are reshaped when they are converted.
     pub(super) fn reshaped_row(&self, row: RowValue) -> RowValue {
-        let named = row.fields.row_type().filter(|_| self.may_hold_old_rows);
-        named.and_then(|ty| reshaped(&row, ty, &self.host.statement().catalog)).unwrap_or(row)
+        let catalog = &self.host.statement().catalog;
+        let is_old = |ty: &&DataType| self.may_hold_old_rows && !catalog.present_type(ty).is_identical(ty);
+        row.fields.row_type().filter(is_old).and_then(|ty| reshaped(&row, ty, catalog)).unwrap_or(row)
+    }
+
+    /// The columns of a loop's query, as a row of its variable's type if they are that type's fields. The later rows then
+    /// follow a change that an earlier round makes.
+    pub(super) fn as_row_of_target(&mut self, fields: &Fields, targets: &[Target]) -> Result<Fields> {
+        self.follow_row_types()?;
+        if let [target] = targets
+            && let Ok(place @ Place { field: None, .. }) = self.frame.place(target)
+            && let VariableType::Row(declared) = &self.frame.slot(place.slot).ty
+            && let Some(ty) = declared.row_type()
+        {
+            return Ok(fields.clone().within_type(ty.clone()));
+        }
+        Ok(fields.clone())
     }
 }
 
+/// Reshapes a row that has the fields of `ty`. Their types are the row's own, which an earlier change may have left it.
 fn reshaped(row: &RowValue, ty: &DataType, catalog: &CatalogSnapshot) -> Option<RowValue> {
-    match catalog.reshaped(&Datum::Record(RecordValue::of_type(row.values.clone(), ty.clone())), ty)? {
+    let own = |(field, (_, ty)): (&Field, &(_, DataType))| Field { ty: ty.clone(), ..field.clone() };
+    let ty = ty.with_fields(ty.fields().iter().zip(row.fields.iter()).map(own).collect());
+    match catalog.reshaped(&Datum::Record(RecordValue::of_type(row.values.clone(), ty.clone())), &ty)? {
         (Datum::Record(values), ty) => Some(RowValue::of(&values, &ty)),
         _ => unreachable!("a reshaped row is a row"),
     }
 }
 
+/// The type of a variable that can hold rows.
+fn row_type(ty: &VariableType, held: &Held) -> Option<DataType> {
+    match (ty, held) {
+        (VariableType::Value(ty), Held::Value(_)) if ty.holds_rows() => Some(ty.clone()),
+        (VariableType::Row(fields), Held::Row(_)) => Some(fields.data_type()),
+        (VariableType::Record, Held::Row(Some(row))) => Some(row.fields.data_type()),
+        _ => None,
+    }
+}
+
 /// What a variable becomes under `catalog`; `None` if it stays as it is.
 fn followed(slot: &Slot<'_>, catalog: &CatalogSnapshot) -> Option<Altered> {
-    let own = match (&slot.ty, &slot.held) {
-        (VariableType::Value(ty), Held::Value(_)) if ty.holds_rows() => slot.declared().unwrap_or(ty).clone(),
-        (VariableType::Row(fields), Held::Row(_)) => fields.data_type(),
-        (VariableType::Record, Held::Row(Some(row))) => row.fields.data_type(),
-        _ => return None,
-    };
+    let own = slot.declared().cloned().or_else(|| row_type(&slot.ty, &slot.held))?;
     let (ty, held) = slot.altered.as_ref().map_or((&slot.ty, &slot.held), |past| (&past.ty, &past.held));
     let present = catalog.present_type(&own);
     // A record with a retyped field has lost its type's name, and only its past knows that type.
@@ -98,17 +122,18 @@ fn followed(slot: &Slot<'_>, catalog: &CatalogSnapshot) -> Option<Altered> {
             Altered { ty: VariableType::Value(ty), held: Held::Value(value), declared }
         }
         (VariableType::Row(declared), Held::Row(Some(row))) => {
-            // The row may keep fields that an earlier change has retyped.
-            let named = declared.data_type();
-            let own = |(field, (_, ty)): (&Field, &(_, DataType))| Field { ty: ty.clone(), ..field.clone() };
-            let old = named.with_fields(named.fields().iter().zip(row.fields.iter()).map(own).collect());
-            let (mut row, fields) =
-                (reshaped(row, &old, catalog).unwrap_or_else(|| row.clone()), Fields::of_type(&present));
+            let (mut row, fields) = (
+                reshaped(row, &declared.data_type(), catalog).unwrap_or_else(|| row.clone()),
+                Fields::of_type(&present),
+            );
             row.take_types(&fields, None);
             Altered { ty: VariableType::Row(fields), held: Held::Row(Some(row)), declared: None }
         }
         (_, Held::Row(Some(row))) => {
-            let row = reshaped(row, &row.fields.data_type(), catalog).unwrap_or_else(|| row.clone());
+            let ty = row.fields.data_type();
+            let is_changed = !catalog.present_type(&ty).is_identical(&ty);
+            let row =
+                is_changed.then(|| reshaped(row, &ty, catalog)).flatten().unwrap_or_else(|| row.clone());
             if matches!(&slot.held, Held::Row(Some(now)) if now.fields == row.fields) {
                 return None;
             }
@@ -138,11 +163,14 @@ impl Slot<'_> {
         self.altered.as_ref()?.declared.as_ref()
     }
 
-    fn adopt(&mut self, followed: Altered) {
+    fn adopt(&mut self, followed: Altered, catalog: &CatalogSnapshot) {
         let ty = std::mem::replace(&mut self.ty, followed.ty);
         let held = std::mem::replace(&mut self.held, followed.held);
-        self.altered.get_or_insert_with(|| Box::new(Altered { ty, held, declared: None })).declared =
-            followed.declared;
+        let past = self.altered.get_or_insert_with(|| Box::new(Altered { ty, held, declared: None }));
+        past.declared = followed.declared;
+        if row_type(&past.ty, &past.held).is_some_and(|ty| catalog.has_undone_field(&ty)) {
+            (past.ty, past.held) = (self.ty.clone(), self.held.clone());
+        }
     }
 
     /// The type that a new value of the variable or of its `field` gets, if the present value has an earlier one.

@@ -236,6 +236,7 @@ impl<'h, 'b> Run<'h, 'b> {
         steps: &'b [Step],
     ) -> Result<Flow> {
         let (feed, mut runs, mut end) = (self.feeds.len() - 1, false, Flow::Next);
+        let fields = self.as_row_of_target(fields, targets)?;
         loop {
             if let Some(count) = self.feeds[feed].due() {
                 Box::pin(self.complete_rows(feed, count)).await?;

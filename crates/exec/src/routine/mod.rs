@@ -217,6 +217,7 @@ async fn run(stmt: &Statement, routine: &Arc<Routine>, args: Vec<Datum>) -> Resu
     let catalog = &host.statement().catalog;
     if !Arc::ptr_eq(catalog, &stmt.catalog) && rows.iter().flatten().any(|value| !value.is_null()) {
         catalog.check_fields_kept(&routine.result)?;
+        routine.columns.iter().try_for_each(|(_, ty)| catalog.check_fields_kept(ty))?;
     }
     Ok(rows)
 }

@@ -91,7 +91,11 @@ pub(super) enum Flow {
 impl<'h, 'b> Run<'h, 'b> {
     pub(super) fn new(host: &'h mut dyn Host, routine: Option<&'b Routine>, coercions: &'b Kept) -> Self {
         Run {
-            followed: Arc::downgrade(&host.statement().catalog),
+            // A function begins with its caller's catalog, but a procedure after the changes of its arguments.
+            followed: match routine {
+                Some(routine) if routine.desc.is_procedure => Weak::new(),
+                _ => Arc::downgrade(&host.statement().catalog),
+            },
             may_hold_old_rows: false,
             partly_assigned: None,
             profile: present_profile(host),
