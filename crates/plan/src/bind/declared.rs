@@ -234,7 +234,9 @@ impl Binder<'_> {
         }
         let call = call_syntax(f).ok()?;
         let first = || self.domain_of(call.args.first()?);
-        match call.name.as_str() {
+        // A user's function of such a name may give any value of the base type.
+        let may_be_users = !self.resolver.routines_named(&call.written).is_empty();
+        match if may_be_users { "" } else { call.name.as_str() } {
             "coalesce" | "greatest" | "least" => self.common_declared(call.args.iter().copied()),
             "nullif" => self.declared_of(call.args.first()?).filter(is_rounded),
             "lag" | "lead" => {
@@ -250,7 +252,7 @@ impl Binder<'_> {
                 self.common_array(&call.args)
             }
             // A user's function that yields rows is a column here.
-            name if self.yields_rows(name) => self.declared_of_value(bound),
+            _ if self.yields_rows(&call.name) => self.declared_of_value(bound),
             _ if self.names_aggregate(&call.written) => self
                 .draft
                 .domains

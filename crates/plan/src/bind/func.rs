@@ -217,7 +217,7 @@ impl Binder<'_> {
             let bind = |a: &&ast::Expr| Ok((b.expr(a, cx)?, position(a)));
             call.args.iter().map(bind).collect::<Result<Vec<_>>>()
         };
-        let mut args = if call.name == "coalesce" {
+        let mut args = if call.name == "coalesce" && !is_users(self) {
             self.without_sets("COALESCE", cx, |b, cx| bind_args(b, cx))?
         } else {
             bind_args(self, cx)?
