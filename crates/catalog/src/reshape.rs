@@ -5,8 +5,10 @@
 
 use std::sync::Arc;
 
-use meridian_datum::cast::is_no_op;
-use meridian_datum::{DataType, Datum, Field, RecordValue, SqlError, UserType};
+use meridian_datum::cast::{cast, is_no_op};
+use meridian_datum::{
+    ArrayValue, CastContext, DataType, Datum, EvalContext, Field, RecordValue, Result, SqlError,
+};
 
 use crate::ids::{ObjectId, TableId};
 use crate::object::{Object, TypeKind};
@@ -51,17 +53,17 @@ fn moved(value: &Datum, old: &DataType, new: &DataType) -> Datum {
 }
 
 /// The named row type within `ty` that has gained, lost or retyped a field in `other`.
-fn changed_row<'t>(ty: &'t DataType, other: &DataType) -> Option<&'t UserType> {
+fn changed_row<'t>(ty: &'t DataType, other: &DataType) -> Option<&'t DataType> {
     match (beneath_domains(ty), beneath_domains(other)) {
         (DataType::Array(own), DataType::Array(other)) => changed_row(own, other),
-        (own @ DataType::User(user), other) if own.is_composite() => {
+        (own, other) if own.is_composite() => {
             let pairs = || own.fields().iter().zip(other.fields());
             let is_kept = own.oid() == other.oid()
                 && own.fields().len() == other.fields().len()
                 && pairs()
                     .all(|(a, b)| a.number == b.number && a.ty.without_modifier() == b.ty.without_modifier());
             if !is_kept && !is_anonymous(own) {
-                return Some(user);
+                return Some(own);
             }
             pairs().find_map(|(a, b)| changed_row(&a.ty, &b.ty))
         }
@@ -69,14 +71,44 @@ fn changed_row<'t>(ty: &'t DataType, other: &DataType) -> Option<&'t UserType> {
     }
 }
 
-/// Checks that values can pass as they are between two versions of a type.
+fn refused(ty: &DataType) -> SqlError {
+    let what = format!("passing a row of type {ty} across a change of its fields");
+    SqlError::unsupported(what).with_hint("Change the type in a statement of its own.")
+}
+
+/// A value of `own` for a caller whose plan has `earlier`, another version of that type. A dropped field is NULL.
 ///
 /// # Errors
-/// 0A000 if a field within the type was added, dropped or retyped.
-pub fn check_same_fields(ty: &DataType, other: &DataType) -> Result<(), SqlError> {
-    let Some(changed) = changed_row(ty, other) else { return Ok(()) };
-    let what = format!("passing a row of type {} across a change of its fields", changed.sql_name);
-    Err(SqlError::unsupported(what).with_hint("Change the type in a statement of its own."))
+/// 0A000 if a field was retyped, or if a new one has a value. An assignment's if a value exceeds its earlier length.
+pub fn with_earlier_fields(
+    ctx: &EvalContext,
+    value: &Datum,
+    own: &DataType,
+    earlier: &DataType,
+) -> Result<Datum> {
+    match (value, beneath_domains(own), beneath_domains(earlier)) {
+        (_, own, earlier) if value.is_null() || own.is_identical(earlier) => Ok(value.clone()),
+        (Datum::Array(rows), DataType::Array(own), DataType::Array(earlier)) if earlier.holds_rows() => {
+            let elements = rows.elements().iter().map(|row| with_earlier_fields(ctx, row, own, earlier));
+            let (dimensions, elements) = (rows.dimensions().to_vec(), elements.collect::<Result<_>>()?);
+            Ok(Datum::Array(Arc::new(ArrayValue::with_dimensions(earlier.of_values(), dimensions, elements))))
+        }
+        (Datum::Record(row), own, earlier) if own.oid() == earlier.oid() && earlier.is_composite() => {
+            let mut values = vec![Datum::Null; earlier.fields().len()];
+            for (at, (field, value)) in own.fields().iter().zip(row.iter()).enumerate() {
+                if value.is_null() {
+                    continue;
+                }
+                let is_kept =
+                    |at: &usize| earlier.fields().get(*at).is_some_and(|was| was.ty.oid() == field.ty.oid());
+                let at = source(earlier, at, field).filter(is_kept).ok_or_else(|| refused(earlier))?;
+                values[at] = with_earlier_fields(ctx, value, &field.ty, &earlier.fields()[at].ty)?;
+            }
+            Ok(Datum::Record(RecordValue::of_type(values, earlier.clone())))
+        }
+        (_, _, earlier) if earlier.holds_rows() => Err(refused(earlier)),
+        (_, own, earlier) => cast(ctx, value.clone(), own, earlier, CastContext::Assignment),
+    }
 }
 
 impl CatalogSnapshot {
@@ -151,8 +183,8 @@ impl CatalogSnapshot {
     /// Checks that values of `ty`, a type of another snapshot, can pass as they are between the plans of the two.
     ///
     /// # Errors
-    /// As [`check_same_fields`].
-    pub fn check_fields_kept(&self, ty: &DataType) -> Result<(), SqlError> {
-        check_same_fields(ty, &self.present_type(ty))
+    /// 0A000 if a field within the type was added, dropped or retyped.
+    pub fn check_fields_kept(&self, ty: &DataType) -> Result<()> {
+        changed_row(ty, &self.present_type(ty)).map_or(Ok(()), |row| Err(refused(row)))
     }
 }

@@ -12,7 +12,7 @@ use meridian_plan::VariableType;
 use meridian_plan::routine::syntax::Target;
 
 use super::steps::Run;
-use super::variables::{Fields, Held, Place, RowValue, Slot};
+use super::variables::{Fields, Held, RowValue, Slot};
 
 /// The past of a variable that has followed its type and was not assigned since.
 #[derive(Debug)]
@@ -71,18 +71,24 @@ impl Run<'_, '_> {
         row.fields.row_type().filter(is_old).and_then(|ty| reshaped(&row, ty, catalog)).unwrap_or(row)
     }
 
-    /// The columns of a loop's query, as a row of its variable's type if they are that type's fields. The later rows then
-    /// follow a change that an earlier round makes.
+    /// The columns of a loop's query, as a row of the type whose fields they fill. The later rows then follow a change that
+    /// an earlier round makes.
     pub(super) fn as_row_of_target(&mut self, fields: &Fields, targets: &[Target]) -> Result<Fields> {
         self.follow_row_types()?;
-        if let [target] = targets
-            && let Ok(place @ Place { field: None, .. }) = self.frame.place(target)
-            && let VariableType::Row(declared) = &self.frame.slot(place.slot).ty
-            && let Some(ty) = declared.row_type()
-        {
-            return Ok(fields.clone().within_type(ty.clone()));
-        }
-        Ok(fields.clone())
+        let named = match targets {
+            [target] => self
+                .frame
+                .place(target)
+                .ok()
+                .filter(|place| place.field.is_none() && target.subscripts.is_empty()),
+            _ => None,
+        };
+        let ty = named.and_then(|place| match &self.frame.slot(place.slot).ty {
+            VariableType::Row(declared) => declared.row_type().cloned(),
+            _ if fields.is_one_row() => None,
+            _ => self.frame.declared_at(place).map(|ty| ty.base()).filter(DataType::is_composite),
+        });
+        Ok(ty.map_or_else(|| fields.clone(), |ty| fields.clone().filling(ty)))
     }
 }
 

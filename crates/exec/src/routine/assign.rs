@@ -24,11 +24,10 @@ impl Run<'_, '_> {
                 return self.put_whole(place.slot, row).await;
             }
             let is_whole = place.field.is_none() && deeper.is_empty() && one.subscripts.is_empty();
-            let is_row = |ty: &DataType| ty.base().is_composite() || *ty == DataType::Record;
             if is_whole
                 && let Some(ty @ DataType::User(_)) = self.frame.declared_at(place)
-                && is_row(&ty)
-                && !matches!(&*row.fields, [(_, only)] if is_row(only))
+                && ty.base().is_composite()
+                && !row.fields.is_one_row()
             {
                 return Box::pin(self.put_composite(place, &ty, row)).await;
             }

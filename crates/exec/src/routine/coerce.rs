@@ -1,5 +1,6 @@
 //! Takes values to the types of variables and results. The binder decides how, and the body keeps its coercions.
 
+use meridian_catalog::with_earlier_fields;
 use meridian_datum::cast::is_no_op;
 use meridian_datum::{DataType, Datum, Result};
 use meridian_plan::Expr;
@@ -18,9 +19,12 @@ impl Run<'_, '_> {
         let mut reshaped = None;
         if (from.holds_rows() || to.holds_rows()) && !from.is_identical(to) && !value.is_null() {
             self.refresh();
-            let catalog = &self.host.statement().catalog;
-            catalog.check_fields_kept(to)?;
-            reshaped = catalog.reshaped(&value, from);
+            let stmt = self.host.statement();
+            if from == to && !stmt.catalog.present_type(to).is_identical(to) {
+                return with_earlier_fields(&stmt.eval, &value, from, to);
+            }
+            stmt.catalog.check_fields_kept(to)?;
+            reshaped = stmt.catalog.reshaped(&value, from);
         }
         let (value, from) = match &mut reshaped {
             Some((value, ty)) => (std::mem::take(value), &*ty),

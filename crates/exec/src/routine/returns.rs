@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use meridian_catalog::collation::DEFAULT;
-use meridian_catalog::{CatalogSnapshot, Returns, check_same_fields};
+use meridian_catalog::{CatalogSnapshot, Parameter, Returns, with_earlier_fields};
 use meridian_datum::cast::is_no_op;
 use meridian_datum::{DataType, Datum, Field, RecordValue, Result, SqlError, SqlState};
 use meridian_plan::routine::syntax::Sql;
@@ -21,38 +21,41 @@ impl Run<'_, '_> {
     pub(super) async fn outputs(&mut self) -> Result<Vec<Datum>> {
         let routine = self.routine.expect("only routines have parameters");
         self.follow_row_types()?;
-        if self.may_hold_old_rows {
-            self.check_output_types(routine)?;
-        }
-        let value = |&slot: &usize| self.frame.value_at(Place { slot, field: None });
-        Ok(match self.output_slots.as_slice() {
+        let mut values = self.output_values(routine)?;
+        Ok(match values.as_mut_slice() {
             // A function's only parameter is its result. The caller may have defined the columns of a `record`.
             [only] if routine.result == DataType::Record => {
-                let row = Assigned::Value(value(only), DataType::Record);
+                let row = Assigned::Value(std::mem::take(only), DataType::Record);
                 Box::pin(self.result_row(row)).await?
             }
             // The fields of a composite one are the columns.
             [only] if routine.gives_rows() && routine.desc.returns != Returns::Value(DataType::Record) => {
-                match value(only) {
+                match only {
                     Datum::Record(fields) => fields.to_vec(),
                     _ => Vec::new(),
                 }
             }
-            slots => slots.iter().map(value).collect(),
+            _ => values,
         })
     }
 
-    /// Refuses output parameters whose rows have other fields than the caller's plan knows.
-    fn check_output_types(&self, routine: &Routine) -> Result<()> {
+    /// The values of the output parameters, with the fields that the caller's plan knows.
+    fn output_values(&self, routine: &Routine) -> Result<Vec<Datum>> {
         let declared = Variables::parameters_of(&routine.desc).filter(|p| p.mode.is_output());
-        for (p, &slot) in declared.zip(&self.output_slots) {
+        let value = |(p, &slot): (&Parameter, &usize)| {
             let place = Place { slot, field: None };
-            let own = self.frame.type_at(place).or_else(|| Some(self.frame.row_at(slot)?.fields.data_type()));
-            if let Some(own) = own.filter(|_| !self.frame.value_at(place).is_null()) {
-                check_same_fields(&p.ty, &own)?;
+            let value = self.frame.value_at(place);
+            if !self.may_hold_old_rows || !p.ty.holds_rows() {
+                return Ok(value);
             }
-        }
-        Ok(())
+            let own = self
+                .frame
+                .row_at(slot)
+                .map(|row| row.fields.data_type())
+                .or_else(|| self.frame.type_at(place));
+            with_earlier_fields(&self.host.statement().eval, &value, own.as_ref().unwrap_or(&p.ty), &p.ty)
+        };
+        declared.zip(&self.output_slots).map(value).collect()
     }
 
     /// Charges rows of the result to the statement's memory.
@@ -199,14 +202,12 @@ impl Run<'_, '_> {
         }
         check_types(&rows.fields, &wanted, "structure of query does not match function result type")?;
         for (at, ((_, from), to)) in rows.fields.iter().zip(&wanted).enumerate() {
-            if from.holds_rows() && rows.rows.iter().any(|row| !row[at].is_null()) {
-                check_same_fields(to, from)?;
-            }
             // The caller relies on the domains, lengths and precisions of the columns, as when it stores the rows.
             let base = to.base();
             let needs_check = to.is_domain() && from != to && !to.is_commit_timestamp();
             let needs_fit = base != base.without_modifier() && !is_no_op(&from.base(), &base);
-            if needs_check || needs_fit || is_named_by(from, to) {
+            let has_other_fields = from.holds_rows() && from == to && !from.is_identical(to);
+            if needs_check || needs_fit || has_other_fields || is_named_by(from, to) {
                 let to = if needs_fit && !needs_check { &base } else { to };
                 for row in &mut rows.rows {
                     row[at] = self.convert(std::mem::take(&mut row[at]), from, to).await?;

@@ -194,7 +194,7 @@ impl<'h, 'b> Run<'h, 'b> {
             return Ok(rows);
         }
         check_width(fields.len())?;
-        if fields.iter().zip(&wanted).any(|((_, from), to)| from != to) {
+        if fields.iter().zip(&wanted).any(|((_, from), to)| !from.is_identical(to)) {
             for row in &mut rows {
                 for ((value, (_, from)), to) in row.iter_mut().zip(fields.iter()).zip(&wanted) {
                     *value = self.convert(std::mem::take(value), from, to).await.map_err(of)?;

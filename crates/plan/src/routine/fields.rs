@@ -57,7 +57,17 @@ impl Fields {
             && self.iter().zip(ty.fields().iter()).all(|((name, own), field)| {
                 **name == *field.name && own.of_values().same_type(&field.ty.of_values())
             });
-        if fits { Fields { row_type: Some(ty), ..self } } else { self }
+        if fits { self.filling(ty) } else { self }
+    }
+
+    /// The same fields as those that fill a row of `ty` by position.
+    pub fn filling(self, ty: DataType) -> Fields {
+        Fields { row_type: Some(ty), ..self }
+    }
+
+    /// `true` if the only field is itself a row.
+    pub fn is_one_row(&self) -> bool {
+        matches!(&*self.list, [(_, only)] if only.base().is_composite() || *only == DataType::Record)
     }
 
     /// The same fields with these collations.
