@@ -71,6 +71,12 @@ fn changed_row<'t>(ty: &'t DataType, other: &DataType) -> Option<&'t DataType> {
     }
 }
 
+/// `true` if `own` is a version of a composite type. One with a retyped field has no name, but its fields have numbers.
+fn is_version(own: &DataType, of: &DataType) -> bool {
+    let is_numbered = || is_anonymous(own) && own.fields().iter().all(|field| field.number > 0);
+    own.is_composite() && of.is_composite() && (own.oid() == of.oid() || is_numbered())
+}
+
 fn refused(ty: &DataType) -> SqlError {
     let what = format!("passing a row of type {ty} across a change of its fields");
     SqlError::unsupported(what).with_hint("Change the type in a statement of its own.")
@@ -79,7 +85,7 @@ fn refused(ty: &DataType) -> SqlError {
 /// A value of `own` for a caller whose plan has `earlier`, another version of that type. A dropped field is NULL.
 ///
 /// # Errors
-/// 0A000 if a field was retyped, or if a new one has a value. An assignment's if a value exceeds its earlier length.
+/// 0A000 if a field has another kind of values, or if a new one has a value. An assignment's if a value exceeds its earlier length.
 pub fn with_earlier_fields(
     ctx: &EvalContext,
     value: &Datum,
@@ -93,14 +99,19 @@ pub fn with_earlier_fields(
             let (dimensions, elements) = (rows.dimensions().to_vec(), elements.collect::<Result<_>>()?);
             Ok(Datum::Array(Arc::new(ArrayValue::with_dimensions(earlier.of_values(), dimensions, elements))))
         }
-        (Datum::Record(row), own, earlier) if own.oid() == earlier.oid() && earlier.is_composite() => {
+        (Datum::Record(row), own, earlier) if is_version(own, earlier) => {
             let mut values = vec![Datum::Null; earlier.fields().len()];
             for (at, (field, value)) in own.fields().iter().zip(row.iter()).enumerate() {
                 if value.is_null() {
                     continue;
                 }
-                let is_kept =
-                    |at: &usize| earlier.fields().get(*at).is_some_and(|was| was.ty.oid() == field.ty.oid());
+                let is_alike = |was: &Field| {
+                    was.ty.oid() == field.ty.oid()
+                        || is_no_op(&was.ty, &field.ty)
+                        || is_no_op(&field.ty, &was.ty)
+                        || was.ty.holds_rows() && field.ty.holds_rows()
+                };
+                let is_kept = |at: &usize| earlier.fields().get(*at).is_some_and(is_alike);
                 let at = source(earlier, at, field).filter(is_kept).ok_or_else(|| refused(earlier))?;
                 values[at] = with_earlier_fields(ctx, value, &field.ty, &earlier.fields()[at].ty)?;
             }

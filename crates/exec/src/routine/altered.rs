@@ -88,14 +88,14 @@ impl Run<'_, '_> {
             _ if fields.is_one_row() => None,
             _ => self.frame.declared_at(place).map(|ty| ty.base()).filter(DataType::is_composite),
         });
+        let ty = ty.filter(|ty| ty.fields().len() == fields.len());
         Ok(ty.map_or_else(|| fields.clone(), |ty| fields.clone().filling(ty)))
     }
 }
 
-/// Reshapes a row that has the fields of `ty`. Their types are the row's own, which an earlier change may have left it.
+/// Reshapes a row that has the fields of `ty`.
 fn reshaped(row: &RowValue, ty: &DataType, catalog: &CatalogSnapshot) -> Option<RowValue> {
-    let own = |(field, (_, ty)): (&Field, &(_, DataType))| Field { ty: ty.clone(), ..field.clone() };
-    let ty = ty.with_fields(ty.fields().iter().zip(row.fields.iter()).map(own).collect());
+    let ty = row.as_version_of(ty);
     match catalog.reshaped(&Datum::Record(RecordValue::of_type(row.values.clone(), ty.clone())), &ty)? {
         (Datum::Record(values), ty) => Some(RowValue::of(&values, &ty)),
         _ => unreachable!("a reshaped row is a row"),
@@ -150,6 +150,12 @@ fn followed(slot: &Slot<'_>, catalog: &CatalogSnapshot) -> Option<Altered> {
 }
 
 impl RowValue {
+    /// `ty` with the types of this row's fields, which an earlier change may have left it.
+    fn as_version_of(&self, ty: &DataType) -> DataType {
+        let own = |(field, (_, ty)): (&Field, &(_, DataType))| Field { ty: ty.clone(), ..field.clone() };
+        ty.with_fields(ty.fields().iter().zip(self.fields.iter()).map(own).collect())
+    }
+
     /// Gives the types of `declared` to the fields that are NULL, and to the one that has just been assigned.
     fn take_types(&mut self, declared: &Fields, assigned: Option<usize>) {
         let field = |at: usize| match assigned == Some(at) || self.values[at].is_null() {
@@ -167,6 +173,16 @@ impl RowValue {
 impl Slot<'_> {
     fn declared(&self) -> Option<&DataType> {
         self.altered.as_ref()?.declared.as_ref()
+    }
+
+    /// The type of the value that the variable holds, with the numbers of its fields.
+    pub(super) fn held_type(&self) -> Option<DataType> {
+        match (&self.ty, &self.held) {
+            (VariableType::Row(declared), Held::Row(Some(row))) => {
+                Some(row.as_version_of(&declared.data_type()))
+            }
+            (ty, held) => row_type(ty, held),
+        }
     }
 
     fn adopt(&mut self, followed: Altered, catalog: &CatalogSnapshot) {

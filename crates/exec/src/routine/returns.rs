@@ -48,11 +48,7 @@ impl Run<'_, '_> {
             if !self.may_hold_old_rows || !p.ty.holds_rows() {
                 return Ok(value);
             }
-            let own = self
-                .frame
-                .row_at(slot)
-                .map(|row| row.fields.data_type())
-                .or_else(|| self.frame.type_at(place));
+            let own = self.frame.slot(slot).held_type();
             with_earlier_fields(&self.host.statement().eval, &value, own.as_ref().unwrap_or(&p.ty), &p.ty)
         };
         declared.zip(&self.output_slots).map(value).collect()

@@ -333,6 +333,8 @@ impl<'h, 'b> Run<'h, 'b> {
         self.open_query = None;
         self.host.undo().await?;
         self.is_stale = true;
+        // The caller checks the result's type against this run's catalog, also if no step follows.
+        self.refresh();
         self.frame.enter("");
         for (name, value) in [("sqlstate", error.state.code()), ("sqlerrm", &*error.message)] {
             self.frame.declare(Slot::value(name, DataType::Text, Datum::from(value)));

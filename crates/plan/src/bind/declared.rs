@@ -29,6 +29,8 @@ pub(super) struct Domains {
     aggregates: BTreeMap<usize, DataType>,
     /// The domain that the cast, the field or the call that is being bound gives its result.
     result: Option<DataType>,
+    /// The call that has just been bound is of a user's function, whose name says nothing of its result.
+    is_users_call: bool,
 }
 
 impl Domains {
@@ -166,6 +168,11 @@ impl Binder<'_> {
         self.draft.domains.aggregates.insert(address(first), ty.clone());
     }
 
+    /// Notes that a call has resolved to a user's function.
+    pub(super) fn declare_users_call(&mut self) {
+        self.draft.domains.is_users_call = true;
+    }
+
     /// Takes back what [`Self::declare_result`] has noted.
     pub(super) fn take_declared(&mut self) -> Option<DataType> {
         self.draft.domains.result.take()
@@ -182,6 +189,7 @@ impl Binder<'_> {
     pub(super) fn note_domain(&mut self, e: &ast::Expr, bound: &Expr) {
         use ast::Expr as A;
         let result = self.take_declared();
+        let is_users_call = std::mem::take(&mut self.draft.domains.is_users_call);
         let Domains { columns, exprs, aggregates, .. } = &self.draft.domains;
         let is_first = result.is_some() || matches!(bound, Expr::Param { .. });
         if !is_first && exprs.is_empty() && aggregates.is_empty() && columns.borrow().is_empty() {
@@ -201,6 +209,7 @@ impl Binder<'_> {
                 self.common_array(&[&**left, &**right])
             }
             A::BinaryOp { .. } | A::UnaryOp { .. } => result,
+            A::Function(_) if is_users_call => result,
             A::Function(f) => result.or_else(|| self.domain_of_call(f, bound)),
             _ => None,
         };
@@ -234,9 +243,7 @@ impl Binder<'_> {
         }
         let call = call_syntax(f).ok()?;
         let first = || self.domain_of(call.args.first()?);
-        // A user's function of such a name may give any value of the base type.
-        let may_be_users = !self.resolver.routines_named(&call.written).is_empty();
-        match if may_be_users { "" } else { call.name.as_str() } {
+        match call.name.as_str() {
             "coalesce" | "greatest" | "least" => self.common_declared(call.args.iter().copied()),
             "nullif" => self.declared_of(call.args.first()?).filter(is_rounded),
             "lag" | "lead" => {
@@ -252,7 +259,7 @@ impl Binder<'_> {
                 self.common_array(&call.args)
             }
             // A user's function that yields rows is a column here.
-            _ if self.yields_rows(&call.name) => self.declared_of_value(bound),
+            name if self.yields_rows(name) => self.declared_of_value(bound),
             _ if self.names_aggregate(&call.written) => self
                 .draft
                 .domains

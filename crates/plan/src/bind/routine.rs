@@ -314,7 +314,14 @@ impl Binder<'_> {
         }
         let given = args.iter().enumerate().map(|(i, (a, _))| (call.name_of_argument(i), a.clone()));
         let domains: Vec<_> = call.args.iter().map(|arg| self.domain_of(arg)).collect();
-        self.function_over_domains(&call.written, given.collect(), &domains, call.variadic, call.position)
+        let called = self.function_over_domains(
+            &call.written,
+            given.collect(),
+            &domains,
+            call.variadic,
+            call.position,
+        )?;
+        Ok(called.inspect(|_| self.declare_users_call()))
     }
 
     /// The call of the user's function that has this name and takes these arguments, if there is one.
