@@ -15,7 +15,7 @@ tunable! {
 /// All rows of a span that fits in memory.
 ///
 /// # Errors
-/// Those of a scan.
+/// The scan of a page fails.
 pub async fn scan_all(txn: &dyn KvTxn, span: Span, locking: Locking) -> Result<Vec<(Key, Bytes)>, KvError> {
     let (mut rows, mut rest) = (Vec::new(), Some(span));
     while let Some(span) = rest {
@@ -32,7 +32,7 @@ pub async fn scan_all(txn: &dyn KvTxn, span: Span, locking: Locking) -> Result<V
 /// The first page that has rows. It is empty only if the whole span is.
 ///
 /// # Errors
-/// Those of a scan.
+/// The scan of a page fails.
 pub async fn first_rows(
     txn: &dyn KvTxn,
     span: Span,

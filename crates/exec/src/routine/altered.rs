@@ -112,7 +112,7 @@ fn row_type(ty: &VariableType, held: &Held) -> Option<DataType> {
     }
 }
 
-/// What a variable becomes under `catalog`; `None` if it stays as it is.
+/// The variable as it is under `catalog`; `None` if it stays the same.
 fn followed(slot: &Slot<'_>, catalog: &CatalogSnapshot) -> Option<Altered> {
     let own = slot.declared().cloned().or_else(|| row_type(&slot.ty, &slot.held))?;
     let (ty, held) = slot.altered.as_ref().map_or((&slot.ty, &slot.held), |past| (&past.ty, &past.held));

@@ -40,7 +40,7 @@ fn no_such_function(parts: &[String], at: u32) -> SqlError {
 /// A call with its name resolved.
 pub(super) struct CallSyntax<'f> {
     pub(super) name: String,
-    /// What a user's function would be called: with `pg_catalog` in front, if that was written or the name is a
+    /// The name to look for among users' functions. It has `pg_catalog` in front if that was written or the name is a
     /// key word, so that none is found.
     pub(super) written: String,
     pub(super) args: Vec<&'f ast::Expr>,
