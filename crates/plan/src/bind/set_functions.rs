@@ -142,6 +142,7 @@ impl Binder<'_> {
         let mut witness = None;
         if let SetFunction::Routine(routine) = &mut function {
             self.note_unseen_reads(routine);
+            self.declare_users_call();
             if !routine.columns.is_empty() {
                 std::sync::Arc::make_mut(routine).has_witness = true;
                 cols.push(self.draft.new_col());
