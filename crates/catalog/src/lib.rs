@@ -158,7 +158,7 @@ pub use reach::Reach;
 pub use references::{Bond, Reference};
 pub use region::{Locality, ROW_REGION, Regions, Survival};
 pub use replica_identity::ReplicaIdentity;
-pub use reshape::with_earlier_fields;
+pub use reshape::{with_earlier_fields, with_version};
 pub use residence::KeyHomes;
 pub use role::{
     Attributes, DATABASE_OWNER, GrantOptions, Membership, PUBLIC_OWNER, ROOT, RoleDesc, RoleGrant,

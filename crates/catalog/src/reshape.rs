@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use meridian_datum::cast::{cast, is_no_op};
 use meridian_datum::{
-    ArrayValue, CastContext, DataType, Datum, EvalContext, Field, RecordValue, Result, SqlError,
+    ArrayValue, CastContext, DataType, Datum, EvalContext, Field, RecordValue, Result, changed_fields,
 };
 
 use crate::ids::{ObjectId, TableId};
@@ -41,6 +41,7 @@ fn moved(value: &Datum, old: &DataType, new: &DataType) -> Datum {
             Datum::Array(Arc::new(rows.mapped(new.of_values(), |row| moved(row, old, new))))
         }
         (Datum::Record(row), old, new) => {
+            meridian_datum::tick(32 * row.len());
             let value = |(at, field): (usize, &Field)| {
                 let at = source(old, at, field)?;
                 Some(moved(row.get(at)?, &old.fields()[at].ty, &field.ty))
@@ -50,6 +51,11 @@ fn moved(value: &Datum, old: &DataType, new: &DataType) -> Datum {
         }
         _ => value.clone(),
     }
+}
+
+/// A value of `ty` whose rows carry that version of their type, for [`Datum::version_of`].
+pub fn with_version(value: &Datum, ty: &DataType) -> Datum {
+    moved(value, ty, ty)
 }
 
 /// The named row type within `ty` that has gained, lost or retyped a field in `other`.
@@ -77,11 +83,6 @@ fn is_version(own: &DataType, of: &DataType) -> bool {
     own.is_composite() && of.is_composite() && (own.oid() == of.oid() || is_numbered())
 }
 
-fn refused(ty: &DataType) -> SqlError {
-    let what = format!("passing a row of type {ty} across a change of its fields");
-    SqlError::unsupported(what).with_hint("Change the type in a statement of its own.")
-}
-
 /// A value of `own` for a caller whose plan has `earlier`, another version of that type. A dropped field is NULL.
 ///
 /// # Errors
@@ -100,6 +101,7 @@ pub fn with_earlier_fields(
             Ok(Datum::Array(Arc::new(ArrayValue::with_dimensions(earlier.of_values(), dimensions, elements))))
         }
         (Datum::Record(row), own, earlier) if is_version(own, earlier) => {
+            meridian_datum::tick(32 * row.len());
             let mut values = vec![Datum::Null; earlier.fields().len()];
             for (at, (field, value)) in own.fields().iter().zip(row.iter()).enumerate() {
                 if value.is_null() {
@@ -112,12 +114,12 @@ pub fn with_earlier_fields(
                         || was.ty.holds_rows() && field.ty.holds_rows()
                 };
                 let is_kept = |at: &usize| earlier.fields().get(*at).is_some_and(is_alike);
-                let at = source(earlier, at, field).filter(is_kept).ok_or_else(|| refused(earlier))?;
+                let at = source(earlier, at, field).filter(is_kept).ok_or_else(|| changed_fields(earlier))?;
                 values[at] = with_earlier_fields(ctx, value, &field.ty, &earlier.fields()[at].ty)?;
             }
             Ok(Datum::Record(RecordValue::of_type(values, earlier.clone())))
         }
-        (_, _, earlier) if earlier.holds_rows() => Err(refused(earlier)),
+        (_, _, earlier) if earlier.holds_rows() => Err(changed_fields(earlier)),
         (_, own, earlier) => cast(ctx, value.clone(), own, earlier, CastContext::Assignment),
     }
 }
@@ -196,6 +198,6 @@ impl CatalogSnapshot {
     /// # Errors
     /// 0A000 if a field within the type was added, dropped or retyped.
     pub fn check_fields_kept(&self, ty: &DataType) -> Result<()> {
-        changed_row(ty, &self.present_type(ty)).map_or(Ok(()), |row| Err(refused(row)))
+        changed_row(ty, &self.present_type(ty)).map_or(Ok(()), |row| Err(changed_fields(row)))
     }
 }

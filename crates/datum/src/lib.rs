@@ -72,7 +72,7 @@ pub use observed::Observed;
 pub use partition_hash::{has_partition_hash, partition_hash};
 pub use plain::{Plain, PlainValue};
 pub use postgres_version::PostgresVersion;
-pub use record::RecordValue;
+pub use record::{RecordValue, changed_fields};
 pub use row::large;
 pub use row::{RowDecoder, decode_values, encode_row, encode_row_with_nulls, encode_values};
 pub use state::SqlState;

@@ -6,6 +6,7 @@ use std::ops::Deref;
 use std::sync::Arc;
 
 use crate::datum::Datum;
+use crate::error::SqlError;
 use crate::types::{DataType, Field, UserKind, UserType};
 
 /// The fields of a row. An expression of type `record` does not tell their names and types, so the value carries them.
@@ -44,6 +45,22 @@ impl RecordValue {
         }
     }
 
+    /// The same where names matter. Anonymous rows share a type if their fields' types agree, as the branches of a UNION may,
+    /// so each keeps the names that it was made with.
+    pub fn named_within<'a>(&'a self, declared: &'a DataType) -> &'a DataType {
+        let own = self.type_within(&DataType::Record);
+        let is_renamed = || own.fields().iter().zip(declared.fields()).any(|(a, b)| a.name != b.name);
+        let is_own = declared.oid() == DataType::Record.oid() && is_renamed() && own == declared;
+        if is_own { own } else { self.type_within(declared) }
+    }
+
+    /// `true` if the row says that it has the named type `ty`, but with fields from before or after a change of that.
+    pub(crate) fn has_other_fields_than(&self, ty: &DataType) -> bool {
+        let own = self.type_within(&DataType::Record);
+        let differ = |(a, b): (&Field, &Field)| a.number != b.number && a.number > 0 && b.number > 0;
+        ty.oid() != DataType::Record.oid() && own == ty && own.fields().iter().zip(ty.fields()).any(differ)
+    }
+
     /// The fields with their types. A bare row under plain `record` has only their representations to go by.
     pub fn typed<'a>(
         &'a self,
@@ -54,6 +71,24 @@ impl RecordValue {
             Some(field) => (value, Cow::Borrowed(&field.ty)),
             None => (value, Cow::Owned(value.natural_type())),
         })
+    }
+}
+
+/// The error for a row that reaches a plan of another version of its type `ty`.
+pub fn changed_fields(ty: &DataType) -> SqlError {
+    let what = format!("passing a row of type {ty} across a change of its fields");
+    SqlError::unsupported(what).with_hint("Change the type in a statement of its own.")
+}
+
+impl Datum {
+    /// The version of `declared` that a row, or an array of rows, says it has. `None` for a bare row and for other values.
+    pub fn version_of(&self, declared: &DataType) -> Option<DataType> {
+        let own = match self {
+            Datum::Record(RecordValue(Form::Described(described))) => described.1.clone(),
+            Datum::Array(rows) => DataType::array(rows.element_type().clone()),
+            _ => return None,
+        };
+        (own.holds_rows() && own == declared.of_values()).then_some(own)
     }
 }
 

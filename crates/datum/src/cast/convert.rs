@@ -96,6 +96,9 @@ pub(super) fn convert(
             Datum::from(out)
         }
         (Datum::Record(r), D::Record) => Datum::Record(r),
+        (Datum::Record(r), D::User(_)) if r.has_other_fields_than(to) => {
+            return Err(crate::changed_fields(to));
+        }
         (Datum::Record(r), D::User(_)) if r.len() == to.fields().len() => {
             let fields = r.typed(from).zip(to.fields());
             let values = fields.map(|((value, own), field)| {

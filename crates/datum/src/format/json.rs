@@ -301,7 +301,7 @@ pub(crate) fn write_json(ctx: &EvalContext, value: &Datum, data_type: &DataType,
         Datum::Array(a) => write_array(ctx, a, out),
         Datum::Record(fields) => {
             out.push('{');
-            let known = fields.type_within(data_type).fields();
+            let known = fields.named_within(data_type).fields();
             for (i, (field, ty)) in fields.typed(data_type).enumerate() {
                 out.push_str(if i > 0 { "," } else { "" });
                 match known.get(i) {

@@ -71,6 +71,21 @@ impl Run<'_, '_> {
         row.fields.row_type().filter(is_old).and_then(|ty| reshaped(&row, ty, catalog)).unwrap_or(row)
     }
 
+    /// The columns of a CALL that has run. The procedure may have changed their row types since they were `planned`.
+    pub(super) fn fields_of_outputs(&mut self, planned: &Fields, values: &[Datum]) -> Fields {
+        self.refresh();
+        let catalog = &self.host.statement().catalog;
+        let is_changed = |ty: &DataType| !catalog.present_type(ty).is_identical(ty);
+        if !planned.iter().any(|(_, ty)| is_changed(ty)) {
+            return planned.clone();
+        }
+        let field = |(at, (name, ty)): (usize, &(Arc<str>, DataType))| {
+            let own = values.get(at).filter(|_| is_changed(ty)).and_then(|value| value.version_of(ty));
+            (name.clone(), own.unwrap_or_else(|| ty.clone()))
+        };
+        planned.iter().enumerate().map(field).collect::<Fields>().with_collations(planned.collations())
+    }
+
     /// The columns of a loop's query, as a row of the type whose fields they fill. The later rows then follow a change that
     /// an earlier round makes.
     pub(super) fn as_row_of_target(&mut self, fields: &Fields, targets: &[Target]) -> Result<Fields> {

@@ -146,6 +146,14 @@ impl Run<'_, '_> {
         if !self.frame.is_row(place) {
             let (value, from) = value.value();
             let to = self.frame.declared_at(place).unwrap_or(DataType::Text);
+            // An output parameter takes a row of another width, as a row variable does.
+            if let (Datum::Record(values), DataType::Record, None) = (&value, &from, place.field)
+                && to.is_composite()
+                && values.len() != to.fields().len()
+            {
+                let row = self.reshaped_row(RowValue::of(values, &from));
+                return Box::pin(self.put_composite(place, &to, row)).await;
+            }
             let value = self.convert(value, &from, &to).await?;
             return self.frame.set(place, value);
         }

@@ -15,6 +15,9 @@ impl Run<'_, '_> {
         if value.is_null() && !to.is_domain() {
             return Ok(value);
         }
+        // Under plain `record` only the value tells which version of the type it has.
+        let version = (*from == DataType::Record).then(|| value.version_of(to)).flatten();
+        let from = version.as_ref().unwrap_or(from);
         // Either type may be from before a change of its fields.
         let mut reshaped = None;
         if (from.holds_rows() || to.holds_rows()) && !from.is_identical(to) && !value.is_null() {

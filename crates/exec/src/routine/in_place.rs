@@ -77,6 +77,10 @@ impl Run<'_, '_> {
             .frame
             .type_at(place)
             .filter(|_| self.frame.slot(place.slot).retyped(place.field).is_none())?;
+        // Only the value of a plain `record` tells its width, and the version of its type.
+        if value.ty == DataType::Record && to.holds_rows() {
+            return None;
+        }
         if !is_no_op(&value.ty, &to) {
             let from = if value.is_literal { DataType::Unknown } else { value.ty.clone() };
             // The general way checks privileges, waits for calls, and reports errors.

@@ -44,7 +44,7 @@ mod within;
 use std::sync::Arc;
 
 use async_trait::{async_trait, boxed};
-use meridian_catalog::{Returns, RoutineDesc, RoutineVolatility};
+use meridian_catalog::{CatalogSnapshot, Returns, RoutineDesc, RoutineVolatility};
 use meridian_datum::{DataType, Datum, RecordValue, Result, SqlError, SqlState};
 use meridian_plan::PlannedStatement;
 use meridian_plan::routine::Routine;
@@ -214,12 +214,26 @@ async fn run(stmt: &Statement, routine: &Arc<Routine>, args: Vec<Datum>) -> Resu
     let mut host = Within::new(stmt, &routine.desc)?;
     let rows = stack::grown(std::pin::pin!(call(&mut host, routine, args))).await?;
     // The function has planned with the statement's schema changes, and its caller without them.
-    let catalog = &host.statement().catalog;
-    if !Arc::ptr_eq(catalog, &stmt.catalog) && rows.iter().flatten().any(|value| !value.is_null()) {
-        catalog.check_fields_kept(&routine.result)?;
-        routine.columns.iter().try_for_each(|(_, ty)| catalog.check_fields_kept(ty))?;
+    let newer = host.statement().is_behind().then(|| host.statement().caught_up()).flatten();
+    let catalog = &newer.as_ref().unwrap_or(host.statement()).catalog;
+    if !Arc::ptr_eq(catalog, &stmt.catalog) {
+        check_result_kept(catalog, routine, &rows)?;
     }
     Ok(rows)
+}
+
+/// Refuses values whose row type has other fields in `catalog` than the caller knows. NULL fits all versions.
+fn check_result_kept(catalog: &CatalogSnapshot, routine: &Routine, rows: &[Vec<Datum>]) -> Result<()> {
+    let is_named = routine.result.oid() != DataType::Record.oid();
+    for (at, ty) in routine.output_types().iter().enumerate() {
+        if rows.iter().filter_map(|row| row.get(at)).any(|value| !value.is_null()) {
+            catalog.check_fields_kept(ty)?;
+            if is_named {
+                catalog.check_fields_kept(&routine.result)?;
+            }
+        }
+    }
+    Ok(())
 }
 
 /// Runs a function or a procedure: its rows.

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use meridian_catalog::collation::DEFAULT;
-use meridian_catalog::{CatalogSnapshot, Parameter, Returns, with_earlier_fields};
+use meridian_catalog::{CatalogSnapshot, Returns, with_earlier_fields, with_version};
 use meridian_datum::cast::is_no_op;
 use meridian_datum::{DataType, Datum, Field, RecordValue, Result, SqlError, SqlState};
 use meridian_plan::routine::syntax::Sql;
@@ -21,7 +21,11 @@ impl Run<'_, '_> {
     pub(super) async fn outputs(&mut self) -> Result<Vec<Datum>> {
         let routine = self.routine.expect("only routines have parameters");
         self.follow_row_types()?;
-        let mut values = self.output_values(routine)?;
+        let mut values: Vec<Datum> =
+            self.output_slots.iter().map(|&slot| self.frame.value_at(Place { slot, field: None })).collect();
+        if self.may_hold_old_rows {
+            Box::pin(self.fit_outputs(routine, &mut values)).await?;
+        }
         Ok(match values.as_mut_slice() {
             // A function's only parameter is its result. The caller may have defined the columns of a `record`.
             [only] if routine.result == DataType::Record => {
@@ -39,19 +43,21 @@ impl Run<'_, '_> {
         })
     }
 
-    /// The values of the output parameters, with the fields that the caller's plan knows.
-    fn output_values(&self, routine: &Routine) -> Result<Vec<Datum>> {
+    /// Gives the rows among the output parameters the fields that the caller will read. A function's caller goes on with a
+    /// plan that knows the earlier ones. A procedure's caller asks each value for its version.
+    async fn fit_outputs(&mut self, routine: &Routine, values: &mut [Datum]) -> Result<()> {
         let declared = Variables::parameters_of(&routine.desc).filter(|p| p.mode.is_output());
-        let value = |(p, &slot): (&Parameter, &usize)| {
-            let place = Place { slot, field: None };
-            let value = self.frame.value_at(place);
-            if !self.may_hold_old_rows || !p.ty.holds_rows() {
-                return Ok(value);
-            }
+        for ((p, slot), value) in declared.zip(self.output_slots.clone()).zip(values) {
             let own = self.frame.slot(slot).held_type();
-            with_earlier_fields(&self.host.statement().eval, &value, own.as_ref().unwrap_or(&p.ty), &p.ty)
-        };
-        declared.zip(&self.output_slots).map(value).collect()
+            let Some(own) = own.filter(|own| p.ty.holds_rows() && !own.is_identical(&p.ty)) else { continue };
+            *value = if routine.desc.is_procedure {
+                let present = self.host.statement().catalog.present_type(&p.ty);
+                with_version(&self.convert(std::mem::take(value), &own, &present).await?, &present)
+            } else {
+                with_earlier_fields(&self.host.statement().eval, value, &own, &p.ty)?
+            };
+        }
+        Ok(())
     }
 
     /// Charges rows of the result to the statement's memory.
@@ -146,7 +152,11 @@ impl Run<'_, '_> {
         let (values, fields) = match assigned {
             Assigned::NullRow(_) | Assigned::Value(Datum::Null, _) => return Ok(Vec::new()),
             Assigned::Row(row) if routine.columns.is_empty() => {
-                return Ok(vec![described(&self.host.statement().catalog, row.values, &row.fields)]);
+                let catalog = &self.host.statement().catalog;
+                return Ok(vec![match row.fields.row_type() {
+                    Some(_) => row.into_datum(),
+                    None => described(catalog, row.values, &row.fields),
+                }]);
             }
             Assigned::Value(row @ Datum::Record(_), ty) if routine.columns.is_empty() => {
                 return Ok(vec![with_type(&self.host.statement().catalog, row, &ty)]);
@@ -241,6 +251,10 @@ fn check_types(fields: &Fields, wanted: &[DataType], message: &'static str) -> R
 /// A row that leaves a function as `record`, with the names and types that `ty` gives its fields.
 pub(super) fn with_type(catalog: &CatalogSnapshot, row: Datum, ty: &DataType) -> Datum {
     match row {
+        // The name lets the row follow a later change of its type.
+        Datum::Record(values) if ty.is_composite() && ty.oid() != DataType::Record.oid() => {
+            Datum::Record(RecordValue::of_type(values.to_vec(), ty.clone()))
+        }
         Datum::Record(values) if !ty.fields().is_empty() => {
             described(catalog, values.to_vec(), &Fields::of(ty.fields()))
         }

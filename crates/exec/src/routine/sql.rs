@@ -6,6 +6,7 @@ use futures::future::BoxFuture;
 use meridian_datum::{DataType, Datum, Result, SqlError, SqlState, to_text};
 use meridian_plan::routine::syntax::{Kept, Source, Sql};
 use meridian_plan::routine::{KEY_COLUMN, Routine, Variable, VariableRow, Variables};
+use meridian_plan::session::SessionStatement;
 use meridian_plan::{CommandTag, PlannedStatement, StatementPlan};
 
 use super::feed::Feed;
@@ -101,6 +102,10 @@ impl Rows {
     }
 }
 
+fn is_call(planned: &PlannedStatement) -> bool {
+    matches!(&planned.plan, StatementPlan::Session(command) if matches!(**command, SessionStatement::Call { .. }))
+}
+
 impl<'h, 'b> Run<'h, 'b> {
     async fn run(&mut self, query: &Query, params: Vec<Datum>, wanted: Wanted) -> Result<Rows> {
         self.read_ahead().await?;
@@ -131,6 +136,10 @@ impl<'h, 'b> Run<'h, 'b> {
         };
         let (fields, planned) = match prepared {
             Some(planned) => (super::plans::fields_of(&planned), planned),
+            None if is_call(&query.planned) => {
+                let values = rows.first().map_or(&[][..], Vec::as_slice);
+                (self.fields_of_outputs(&query.fields, values), query.planned.clone())
+            }
             None => (query.fields.clone(), query.planned.clone()),
         };
         Ok(Rows {

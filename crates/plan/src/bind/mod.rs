@@ -106,6 +106,7 @@ mod returning;
 mod routine;
 mod routing;
 mod row;
+mod row_comparison;
 mod row_types;
 mod rows_from;
 mod sample;

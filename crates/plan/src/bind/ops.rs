@@ -11,6 +11,7 @@ use sqlparser::ast::{self, BinaryOperator};
 
 use super::expr::{Clause, Cx, conjunction, disjunction, negate, position, strip_nested};
 use super::operator::built_in;
+use super::row_comparison::are_rows_of_two_types;
 use super::{At, Binder};
 use crate::expr::Expr;
 use crate::parse::SYMMETRIC;
@@ -187,25 +188,7 @@ impl Binder<'_> {
     pub(super) fn compare(&mut self, symbol: &str, l: Expr, r: Expr, at: u32) -> Result<Expr> {
         match (l, r) {
             (Expr::Row(a), Expr::Row(b)) => self.compare_rows(symbol, a, b, at),
-            // Beside a row of a type, `ROW(...)` is one of that type.
-            (row @ Expr::Row(_), r) if r.ty().is_composite() => {
-                let l = self.cast_row(row, &r.ty(), CastContext::Implicit, at)?;
-                self.operator(symbol, l, r, at)
-            }
-            (l, row @ Expr::Row(_)) if l.ty().is_composite() => {
-                let r = self.cast_row(row, &l.ty(), CastContext::Implicit, at)?;
-                self.operator(symbol, l, r, at)
-            }
-            // Rows of two types are compared by position.
-            (l, r) if l.ty().is_composite() && r.ty().is_composite() && l.ty() != r.ty() => {
-                if self.user_operator(None, symbol, &[l.ty(), r.ty()]).at(at)?.is_some() {
-                    return self.operator(symbol, l, r, at);
-                }
-                let message = format!("cannot compare dissimilar record types {} and {}", l.ty(), r.ty());
-                let r = self.cast_row(r, &l.ty(), CastContext::Implicit, at);
-                let r = r.map_err(|_| SqlError::new(SqlState::DATATYPE_MISMATCH, message).at(at))?;
-                self.operator(symbol, l, r, at)
-            }
+            (l, r) if are_rows_of_two_types(&l, &r) => self.compare_row_values(symbol, l, r, at),
             (l, r) => {
                 // PostgreSQL compares arrays of one type only. Integers of any width, and strings, are taken here as well.
                 let (left, right) = (l.ty(), r.ty());
@@ -236,71 +219,6 @@ impl Binder<'_> {
         let has_cast = [left, right].into_iter().any(|e| matches!(strip_nested(e), ast::Expr::Cast { .. }));
         if has_cast && self.ctx.snapshot.has(meridian_types::Gate::Sql6) {
             return self.compare_fields(symbol, l, r, at);
-        }
-        self.compare(symbol, l, r, at)
-    }
-
-    fn compare_rows(&mut self, symbol: &str, a: Vec<Expr>, b: Vec<Expr>, at: u32) -> Result<Expr> {
-        if a.len() != b.len() {
-            let message = "unequal number of entries in row expressions";
-            return Err(SqlError::new(SqlState::SYNTAX_ERROR, message).at(at));
-        }
-        if a.is_empty() {
-            return Err(SqlError::unsupported("comparison of rows of zero length").at(at));
-        }
-        match symbol {
-            "=" => {
-                let parts = a
-                    .into_iter()
-                    .zip(b)
-                    .map(|(x, y)| self.compare_fields("=", x, y, at))
-                    .collect::<Result<_>>()?;
-                Ok(conjunction(parts))
-            }
-            "<>" => {
-                let parts = a
-                    .into_iter()
-                    .zip(b)
-                    .map(|(x, y)| self.compare_fields("<>", x, y, at))
-                    .collect::<Result<_>>()?;
-                Ok(disjunction(parts))
-            }
-            "<" | "<=" | ">" | ">=" | "~<~" | "~<=~" | "~>~" | "~>=~" => {
-                if symbol.starts_with('~') {
-                    self.check_stored_syntax("a comparison of rows by bytes")?;
-                }
-                // (a, b) < (x, y)  is  a < x OR (a = x AND b < y), with the last field deciding equality.
-                let strict = symbol.replace('=', "");
-                let n = a.len();
-                let mut result = self.compare_fields(symbol, a[n - 1].clone(), b[n - 1].clone(), at)?;
-                for i in (0..n - 1).rev() {
-                    let (x, y) = (self.shared(a[i].clone()), self.shared(b[i].clone()));
-                    let less = self.compare_fields(&strict, x.clone(), y.clone(), at)?;
-                    let same = self.compare_fields("=", x, y, at)?;
-                    result = disjunction(vec![less, conjunction(vec![same, result])]);
-                }
-                Ok(result)
-            }
-            _ => {
-                let message = format!("operator does not exist: record {symbol} record");
-                Err(SqlError::new(SqlState::UNDEFINED_FUNCTION, message).at(at))
-            }
-        }
-    }
-
-    /// Compares one field of two rows, or the operand of CASE. Rows are values there, in which two NULLs are equal.
-    /// That needs fields of the same types.
-    pub(super) fn compare_fields(&mut self, symbol: &str, l: Expr, r: Expr, at: u32) -> Result<Expr> {
-        fn are_alike(l: &Expr, r: &Expr) -> bool {
-            match (l, r) {
-                (Expr::Row(a), Expr::Row(b)) => {
-                    a.len() == b.len() && a.iter().zip(b).all(|(x, y)| are_alike(x, y))
-                }
-                _ => l.ty().same_type(&r.ty()) && l.ty() != DataType::Unknown && l.ty().is_comparable(),
-            }
-        }
-        if matches!((&l, &r), (Expr::Row(_), Expr::Row(_))) && are_alike(&l, &r) {
-            return self.operator(symbol, l, r, at);
         }
         self.compare(symbol, l, r, at)
     }
@@ -522,7 +440,10 @@ impl Binder<'_> {
             return Ok(None);
         }
         // `regclass` and its kin compare as oids, but their literals are names.
-        let named = Some(ty.clone()).filter(DataType::is_oid_like);
+        // Rows compare as `record`, which has no literals.
+        let is_typed_row = ty.is_composite()
+            && items.iter().all(|(item, _)| [&ty, &DataType::Unknown].contains(&&item.ty()));
+        let named = (ty.is_oid_like() || is_typed_row).then(|| ty.clone());
         let common = ty;
         let ty = function.arg_types[0].clone();
         let input = self.coerce(left.clone(), &ty, CastContext::Implicit, at)?;

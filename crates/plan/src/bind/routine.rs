@@ -134,7 +134,7 @@ impl Binder<'_> {
     }
 
     /// An argument for a parameter of type `record`. It carries its type, because the body names its fields.
-    fn with_row_type(&mut self, value: Expr, at: u32) -> Result<Expr> {
+    pub(super) fn with_row_type(&mut self, value: Expr, at: u32) -> Result<Expr> {
         let ty = self.fields_of_row(&value)?.unwrap_or_else(|| value.ty());
         let value = self.coerce(value, &DataType::Record, CastContext::Implicit, at)?;
         Ok(if ty.is_composite() { super::row::described(value, ty) } else { value })

@@ -279,7 +279,7 @@ static WITH_TYPE: FunctionDef = FunctionDef {
     strict: true,
     eval: Code::Plain(|_, args| match args {
         [Datum::Record(row), Datum::Record(pattern)] => {
-            let ty = pattern.type_within(&DataType::Record).clone();
+            let ty = row.named_within(pattern.type_within(&DataType::Record)).clone();
             Ok(Datum::Record(RecordValue::of_type(row.to_vec(), ty)))
         }
         _ => Ok(Datum::Null),

@@ -30,7 +30,7 @@ impl Fields {
 
     /// The fields of a value. `ty` is the type of its expression.
     pub fn of_value(row: &RecordValue, ty: &DataType) -> Fields {
-        match row.type_within(ty) {
+        match row.named_within(ty) {
             own if own.fields().len() == row.len() => Fields::of_type(own),
             _ => Fields::of_type(&DataType::row_of(row.typed(ty).map(|(_, ty)| ty.into_owned()))),
         }

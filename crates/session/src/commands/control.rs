@@ -134,7 +134,7 @@ impl Session {
             SessionStatement::Call { routine, args, .. } => {
                 let row = Box::pin(self.run_procedure(routine, args, call.params.clone(), sink)).await?;
                 self.client.send_warnings(sink);
-                call.send([row], &self.client.eval_context(&self.txn), sink)?;
+                call.send_outputs(row, &self.client.eval_context(&self.txn), sink)?;
                 "CALL"
             }
             SessionStatement::Fetch { name, direction, is_move } => {

@@ -1,5 +1,7 @@
 //! The parts of an answer beside its rows: the tag and the notices.
 
+use std::sync::Arc;
+
 use meridian_datum::{Batch, Datum, EvalContext, SqlError, SqlState};
 use meridian_plan::PlannedStatement;
 use meridian_plan::planned::CommandTag as Tag;
@@ -98,6 +100,23 @@ impl Call {
         let Some(rows) = &self.rows else { return Ok(()) };
         self.describe(sink);
         send_values(rows, values, eval, sink)
+    }
+
+    /// Sends the output parameters of a procedure, which may have changed the fields of their types.
+    pub(crate) fn send_outputs(
+        &self,
+        values: Vec<Datum>,
+        eval: &EvalContext,
+        sink: &mut dyn ResultSink,
+    ) -> Result<(), SqlError> {
+        let Some(mut rows) = self.rows.clone() else { return Ok(()) };
+        for (at, value) in values.iter().enumerate() {
+            if let Some(own) = rows.fields.get(at).and_then(|field| value.version_of(&field.data_type)) {
+                Arc::make_mut(&mut rows).fields[at].data_type = own;
+            }
+        }
+        self.describe(sink);
+        send_values(&rows, [values], eval, sink)
     }
 }
 
