@@ -148,8 +148,8 @@ impl Run<'_, '_> {
             let to = self.frame.declared_at(place).unwrap_or(DataType::Text);
             // An output parameter takes a row of another width, as a row variable does.
             if let (Datum::Record(values), DataType::Record, None) = (&value, &from, place.field)
-                && to.is_composite()
-                && values.len() != to.fields().len()
+                && to.base().is_composite()
+                && values.len() != to.base().fields().len()
             {
                 let row = self.reshaped_row(RowValue::of(values, &from));
                 return Box::pin(self.put_composite(place, &to, row)).await;

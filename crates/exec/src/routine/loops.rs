@@ -125,7 +125,9 @@ impl<'h, 'b> Run<'h, 'b> {
         let ty = if slice == 0 { element } else { DataType::array(element) };
         let takes_fields = targets.len() > 1 || self.frame.is_row(first);
         // Anonymous rows of one array may differ in their fields.
-        let shared = (takes_fields && ty.is_composite()).then(|| Fields::of_type(&ty));
+        let shared = (takes_fields && ty.is_composite())
+            .then(|| Fields::of_type(&ty))
+            .filter(|all| all.row_type().is_some());
         let (runs, mut end) = (!values.is_empty(), Flow::Next);
         for value in values {
             match (value, targets) {
