@@ -26,7 +26,6 @@ impl<'b> Run<'_, 'b> {
             let is_record = p.ty == DataType::Record && desc.language == Language::PlPgSql;
             let ty = match &value {
                 Datum::Record(row) if is_record => Fields::of_value(row, &p.ty).data_type(),
-                Datum::Record(row) if p.ty.is_composite() => row.named_within(&p.ty).clone(),
                 _ => p.ty.clone(),
             };
             if !p.name.is_empty() && (is_record || p.mode.is_input() && ty.is_composite()) {
@@ -46,10 +45,10 @@ impl<'b> Run<'_, 'b> {
 
     /// Gives a parameter of a row type a second slot, whose fields can be named.
     fn declare_record(&mut self, p: &'b Parameter, value: Datum) {
-        let ty = match &value {
-            _ if !p.ty.is_composite() => VariableType::Record,
-            Datum::Record(row) => VariableType::Row(Fields::of_type(row.named_within(&p.ty))),
-            _ => VariableType::Row(Fields::of_type(&p.ty)),
+        let ty = if p.ty.is_composite() {
+            VariableType::Row(Fields::of_type(&p.ty))
+        } else {
+            VariableType::Record
         };
         self.frame.declare(Slot::new(&p.name, ty));
         let slot = self.frame.find(&p.name).expect("just declared");
