@@ -77,8 +77,9 @@ impl Run<'_, '_> {
             .frame
             .type_at(place)
             .filter(|_| self.frame.slot(place.slot).retyped(place.field).is_none())?;
-        // Only the value of a plain `record` tells its width, and the version of its type.
-        if value.ty == DataType::Record && to.holds_rows() {
+        // Unless a plain `record` is a `ROW(...)`, only its value tells its width, and the version of its type.
+        let has_width = value.row.as_ref().is_some_and(|row| row.len() == to.base().fields().len());
+        if value.ty == DataType::Record && to.holds_rows() && !has_width {
             return None;
         }
         if !is_no_op(&value.ty, &to) {
