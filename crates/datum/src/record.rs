@@ -45,8 +45,8 @@ impl RecordValue {
         }
     }
 
-    /// The same where names matter. Anonymous rows share a type if their fields' types agree, as the branches of a UNION may,
-    /// so each keeps the names that it was made with.
+    /// The type that names the fields. Anonymous rows share a type if their fields' types agree, as the branches of a UNION
+    /// may, so each keeps the names that it was made with.
     pub fn named_within<'a>(&'a self, declared: &'a DataType) -> &'a DataType {
         let own = self.type_within(&DataType::Record);
         let is_renamed = || own.fields().iter().zip(declared.fields()).any(|(a, b)| a.name != b.name);

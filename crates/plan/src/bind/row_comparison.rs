@@ -155,8 +155,8 @@ impl Binder<'_> {
         }
     }
 
-    /// Compares one field of two rows, or the operand of CASE. Rows are values there, in which two NULLs are equal.
-    /// That needs fields of the same types.
+    /// Compares one field of two rows, or the operand of CASE. Rows are values there, in which two NULLs are equal,
+    /// if their fields have the same types.
     pub(super) fn compare_fields(&mut self, symbol: &str, l: Expr, r: Expr, at: u32) -> Result<Expr> {
         fn are_alike(l: &Expr, r: &Expr) -> bool {
             match (l, r) {
